@@ -1,6 +1,8 @@
 //! Compares the state machine with the reference model of crate `history`. Both apply the same random operations, and
 //! their outcomes must be equal. The history of each task must lead to its state.
 //!
+//! A sequence has the operations of version 0.5 from its start, from some step on, or never.
+//!
 //! Sometimes the state machine writes a checkpoint while operations continue, and restarts from the checkpoint and the
 //! later operations. `CODEQ_MODEL_SEED=<n>` changes the seed, `CODEQ_MODEL_CASES=<n>` the number of sequences. CI runs
 //! 400 sequences, which have at least 100,000 operations, with an optimised build. A failing sequence is shrunk.
@@ -22,8 +24,8 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use queue::batches::record::Found;
 use queue::batches::{
-    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, Counts, DependsOn, IfFailed, NewPart, Parent, Report,
-    When, batch_text, new_id,
+    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, Counts, DependsOn, IfFailed, NewPart, Parent, PartView,
+    Report, When, batch_text, new_id,
 };
 use queue::bulk::steps::{Page, Plan};
 use queue::bulk::{BulkId, BulkKind, BulkState};
@@ -38,13 +40,14 @@ use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Outcome, Query, State, TaskView};
 use queue::policy::{LeaseBounds, Retention};
 use queue::queue_policy::{OwnBackoff, OwnLease, QueueLimits, QueuePolicy, Quota, Rate, TenantLimits};
-use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, Timetable};
+use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SchedulesOf, SetOwned, SetSchedule, Timetable};
 use queue::search::Filter;
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
 use queue::{
     Backoff, BackoffPolicy, LeaseToken, Op, Payload, Policy, QueueMachine, TaskId, TaskKey, codec, idempotency,
 };
 use sim::record::{self, Names, Translate};
+use sim::reruns;
 
 use crate::support::{INFO, Shard};
 
@@ -240,6 +243,16 @@ enum Step {
         which: u8,
         what: u8,
     },
+    /// Acts on a part of any batch: a worker serves its queue, or it is redriven, skipped or run again.
+    Part {
+        which: u16,
+        how: u8,
+    },
+    /// Forgets the producer sessions that have been idle for this number of entries.
+    Forget {
+        idle: u8,
+        keep: u8,
+    },
     /// Sends the operations in the outbox. `twice`: a second leader sends the same ones.
     Send {
         twice: bool,
@@ -330,6 +343,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (0..6u8, 0..6u8).prop_map(|(which, what)| Step::Upkeep { which, what }),
         4 => (0..2u8, 0..3u8, 0..14u8, tasks_of_batch(), any::<bool>())
             .prop_map(|(tenant, which, how, tasks, sealed)| Step::Batch { tenant, which, how, tasks, sealed }),
+        5 => (any::<u16>(), 0..8u8).prop_map(|(which, how)| Step::Part { which, how }),
+        1 => (0..20u8, 0..2u8).prop_map(|(idle, keep)| Step::Forget { idle, keep }),
         2 => bool::weighted(0.2).prop_map(|twice| Step::Send { twice }),
         1 => (0..6u8, 0..6u8, 0..10u8).prop_map(|(which, number, state)| Step::Arrive { which, number, state }),
         1 => (0..5u8, 0..3u8).prop_map(|(backoff, kept)| Step::Configure { backoff, kept }),
@@ -468,6 +483,8 @@ struct World {
     save: Option<(usize, Model, Changes)>,
     /// Further operations can join the last entry.
     open: bool,
+    /// The steps use the operations of version 0.5.
+    is_upgraded: bool,
 }
 
 impl World {
@@ -490,6 +507,7 @@ impl World {
         };
         let mut model = Model::new(0, &run);
         PAYLOADS.iter().for_each(|payload| model.learn_payload(payload.as_bytes()));
+        TENANTS.into_iter().for_each(|tenant| model.learn_tenant(names.of(tenant), tenant.into()));
         let mut world = World {
             shard,
             model,
@@ -503,6 +521,7 @@ impl World {
             steps: 0,
             save: None,
             open: false,
+            is_upgraded: false,
         };
         world.apply(&Op::Configure(settings), false).expect("settings are taken");
         world.apply(&Op::Callback(CallbackOp::Begin), false).expect("callbacks are recorded");
@@ -551,6 +570,7 @@ impl World {
         self.shard.tick();
         let stamps = self.shard.stamps();
         self.model.begin(self.shard.entry().0, stamps.lease.0, stamps.schedule.0);
+        self.find_created();
         self.open = true;
     }
 
@@ -709,20 +729,13 @@ impl World {
             Step::Redrive { task, keep, delay, priority, payload } => {
                 let Some(mut view) = self.some_task(*task).and_then(|id| self.shard.task(id)) else { return Ok(()) };
                 self.fetch(&mut view);
+                if self.is_upgraded && task.is_multiple_of(3) {
+                    TaskMetadata::forget_saved(&mut view.options);
+                }
                 if let Some(another) = payload {
                     view.payload = Payload::Resident(PAYLOADS[usize::from(*another)].as_bytes().into());
                 }
-                let record = self.shard.record(view.clone());
-                let redrive = Redrive {
-                    tenant: &view.tenant,
-                    task: view.id.key,
-                    ended_at: view.ended_at.unwrap_or_default(),
-                    record: &record,
-                    keep_attempts: *keep,
-                    delay: Millis(u64::from(*delay) * 1_000),
-                    priority: *priority,
-                };
-                self.apply(&Op::Redrive(redrive), joined)
+                self.redrive(&view, *keep, Millis(u64::from(*delay) * 1_000), *priority, joined)
             }
             Step::Edit { task, priority, schedule, payload, max, webhook } => {
                 let Some(id) = self.some_task(*task) else { return Ok(()) };
@@ -736,7 +749,8 @@ impl World {
                     max_attempts: max.map(u32::from),
                     webhook: webhook.map(|webhook| if webhook { "http://a/" } else { "" }),
                 };
-                self.apply(&Op::Edit(edit), joined)
+                let op = if self.is_upgraded && payload.is_some() { Op::Rewrite(edit) } else { Op::Edit(edit) };
+                self.apply(&op, joined)
             }
             Step::Amend { task, payload, max, late } => {
                 let Some(mut view) = self.some_task(*task).and_then(|id| self.shard.history(id)) else { return Ok(()) };
@@ -794,6 +808,10 @@ impl World {
                 filter.commands = command.map(|command| [COMMANDS[usize::from(command)].into()].into());
                 let states = kind.states();
                 filter.states = states[usize::from(*one_state && states.len() > 1)..].iter().copied().collect();
+                let readmits = self.is_upgraded && kind == BulkKind::DeadRedrive;
+                if readmits && !*one_state {
+                    filter.states.extend([State::Failed, State::Cancelled, State::Delayed]);
+                }
                 filter.attempts = attempts.map(|least| u64::from(least)..=2);
                 let takes_all = filter.attempts.is_none() && filter.states.len() == states.len();
                 let is_set = |bit: u8| flags & bit > 0;
@@ -807,8 +825,8 @@ impl World {
                     force: is_set(4),
                     rate: 100,
                     dry_run: *flags >= 14,
-                    clears_saved: false,
-                    is_checked: false,
+                    clears_saved: readmits && is_set(8),
+                    is_checked: self.is_upgraded,
                 };
                 let mut id = BulkId::default();
                 id[0] = self.many.len() as u8;
@@ -835,7 +853,10 @@ impl World {
                 let mut look = StoreLook { store: &self.shard.store, schema: queue::schema() };
                 let reached = listing.read(vec![(INFO.shard, &mut look)], &|| true);
                 let reached = reached.expect("rows in memory can be read");
-                let page = Page::of(&operation, listing.found, listing.places, &reached);
+                let mut page = Page::of(&operation, listing.found, listing.places, &reached);
+                if operation.readmits() {
+                    page.barred = reruns::barred(&page.tasks, |id| self.batch(id));
+                }
                 let step = plan.step(&operation, &page);
                 let step = codec::decode(&step).expect("it was encoded here");
                 self.apply(&step, false)?;
@@ -871,11 +892,14 @@ impl World {
                 let (missed, _) = Missed::NAMES[usize::from(*missed)];
                 let webhook = if *how == 0 { "http://a/" } else { "" };
                 let task = Create { priority: 4, webhook, ..Create::new(tenant, command, b"1") };
+                let set = SetSchedule { name: "s", rule: &rule, missed, request: "{}", task };
+                if self.is_upgraded && *how < 2 {
+                    let (owner, takes_over) = (WORKERS[usize::from(*how)], times.skips_overlap);
+                    let schedules = vec![([missed as u8; 16], set)];
+                    return self.apply(&Op::SetOwned(SetOwned { tenant, owner, takes_over, schedules }), joined);
+                }
                 let op = match how {
-                    0..4 => {
-                        let set = SetSchedule { name: "s", rule: &rule, missed, request: "{}", task };
-                        ScheduleOp::Set(Box::new(set))
-                    }
+                    0..4 => ScheduleOp::Set(Box::new(set)),
                     4..7 => ScheduleOp::Pause { of, is_paused: *how == 4 },
                     _ => ScheduleOp::Remove(of),
                 };
@@ -924,7 +948,7 @@ impl World {
                     // The id of a child batch is new, because it results from the id of a running task.
                     return Ok(());
                 }
-                let add = AddTasks {
+                let mut add = AddTasks {
                     tenant,
                     id,
                     is_new,
@@ -936,6 +960,11 @@ impl World {
                     parent,
                     ..AddTasks::default()
                 };
+                if let Some(parent) = parent.filter(|_| self.is_upgraded) {
+                    // Some requests come from the first run of a task that has run again.
+                    let run = self.part(parent.batch, parent.number).filter(|_| *sealed).map_or(0, |part| part.run);
+                    reruns::identify_children(&mut add, run, self.steps);
+                }
                 self.apply(&Op::Batch(BatchOp::Add(add)), joined)?;
                 prop_assert!(!is_closed || !matches!(self.shard.batch(&whole(id)), Some(Found::Resident(_))));
                 Ok(())
@@ -951,6 +980,15 @@ impl World {
                     _ => BatchOp::Wake { id, updated_at, record },
                 };
                 self.apply(&Op::Batch(op), joined)
+            }
+            Step::Part { which, how } => {
+                self.act_on_part(*which, *how, joined)?;
+                self.ask(&Step::Send { twice: false }, joined)
+            }
+            Step::Forget { .. } if !self.is_upgraded => Ok(()),
+            Step::Forget { idle, keep } => {
+                let idle_since = base::Index(self.shard.entry().0.saturating_sub(u64::from(*idle)));
+                self.apply(&Op::ForgetSessions { idle_since, keep: u64::from(*keep) }, joined)
             }
             Step::Send { twice } => {
                 let (queue::Answer::Outbox(dispatches), _) = self.shard.query(&Query::Outbox) else { return Ok(()) };
@@ -970,14 +1008,16 @@ impl World {
                 let op = if *which < 3 {
                     // The shard has created the task, or it has ended.
                     let id = batch(*state % 2, *which);
-                    let Some(started) = self.away(id, number) else { return Ok(()) };
+                    let Some(part) = self.away(id, number) else { return Ok(()) };
                     let (state, _) = State::NAMES[usize::from(*state) % State::NAMES.len()];
-                    let state = Some(state).filter(|state| started && *state > State::Leased);
+                    let state = Some(state).filter(|state| part.task.is_some() && *state > State::Leased);
                     let task = Some(TaskId::new(INFO.incarnation, ShardId(1), TaskKey(7)));
-                    Op::Batch(BatchOp::Report(Report { id, number, task, state, ..Report::default() }))
+                    Op::Batch(BatchOp::Report(Report { id, number, task, state, run: part.run, ..Report::default() }))
+                } else if self.is_upgraded && *state < 3 {
+                    Op::Batch(BatchOp::Withdraw { id: new_id(ShardId(1), [*which; 16]), number })
                 } else {
                     let id = batch_text(&new_id(ShardId(1), [*which; 16])).into();
-                    let part = BatchPart { id, number, ..BatchPart::default() };
+                    let part = BatchPart { id, number, waits_for_room: self.is_upgraded, ..BatchPart::default() };
                     let options = TaskMetadata { batch: Some(Box::new(part)), ..TaskMetadata::default() }.stored();
                     Op::Create(Create { options, ..Create::new(TENANTS[0], COMMANDS[0], b"1") })
                 };
@@ -999,6 +1039,60 @@ impl World {
         }
     }
 
+    fn redrive(
+        &mut self,
+        view: &TaskView,
+        keep_attempts: bool,
+        delay: Millis,
+        priority: Option<u8>,
+        joined: bool,
+    ) -> Result<(), TestCaseError> {
+        let (tenant, task, ended_at) = (&*view.tenant, view.id.key, view.ended_at.unwrap_or_default());
+        let record = self.shard.record(view.clone());
+        let redrive = Redrive { tenant, task, ended_at, record: &record, keep_attempts, delay, priority };
+        let op = if self.is_upgraded { Op::Readmit(redrive) } else { Op::Redrive(redrive) };
+        self.apply(&op, joined)
+    }
+
+    /// Performs [`Step::Part`]. Before the upgrade, the shard must reject skips and reruns.
+    fn act_on_part(&mut self, which: u16, how: u8, joined: bool) -> Result<(), TestCaseError> {
+        let batches: Vec<BatchView> = (0..6).filter_map(|place| self.batch(batch(place % 2, place / 2))).collect();
+        let parts: Vec<(&BatchView, &PartView)> =
+            batches.iter().flat_map(|batch| batch.tasks.iter().map(move |part| (batch, part))).collect();
+        let Some(&(batch, part)) = parts.get(usize::from(which) % parts.len().max(1)) else { return Ok(()) };
+        let task = part.task.filter(|id| id.shard == INFO.shard).and_then(|id| self.shard.task(id));
+        let op = match (how, task) {
+            (0, _) => BatchOp::Skip { tenant: &batch.tenant, id: batch.id, number: part.number },
+            (_, Some(task)) if task.ended_at.is_none() => return self.serve(&task, how < 4, joined),
+            (1..5, Some(task)) => return self.redrive(&task, false, Millis(0), None, joined),
+            _ => reruns::rerun(batch, part),
+        };
+        self.apply(&Op::Batch(op), joined)
+    }
+
+    /// Claims some tasks from the queue of this one, and ends them.
+    fn serve(&mut self, task: &TaskView, fails: bool, joined: bool) -> Result<(), TestCaseError> {
+        let (tenant, before) = (&*task.tenant, self.tokens.len());
+        let claim = Claim {
+            tenant,
+            worker: WORKERS[0],
+            instance: "",
+            records_instances: false,
+            commands: vec![&*task.command],
+            order: ClaimOrder::Request,
+            count: 3,
+            lease: None,
+            bytes_max: None,
+        };
+        self.apply(&Op::Claim(claim), joined)?;
+        for place in before..self.tokens.len() {
+            let (id, token) = self.tokens[place];
+            let lease = LeaseRef { tenant, task: id.key, credential: Credential::Token(token) };
+            self.apply(&lease.end(if fails { End::fail(None, "why") } else { End::complete(b"{}", "") }), joined)?;
+        }
+        Ok(())
+    }
+
     fn callbacks(&self) -> Vec<Callback> {
         let of = CallbacksOf { limit: usize::MAX, ..CallbacksOf::default() };
         match self.shard.query(&Query::Callbacks(of)) {
@@ -1007,7 +1101,7 @@ impl World {
         }
     }
 
-    /// Notes the tasks that a delivery in the last entry has created.
+    /// Notes the tasks that the last entry has created for batches.
     fn find_created(&mut self) {
         let entry = self.shard.entry();
         let last = self.created.last().filter(|last| last.key.index() == entry).map_or(0, |last| last.key.0 as u16 + 1);
@@ -1016,19 +1110,21 @@ impl World {
         self.created.extend(new.collect::<Vec<_>>());
     }
 
-    /// Whether the other shard has reported this task of a batch. `None` if the task is not there, or has not started.
-    fn away(&self, id: BatchId, number: u32) -> Option<bool> {
-        let view = self.batch(id)?;
-        let task = view.tasks.into_iter().find(|task| task.number == number && task.has_started)?;
-        let is_here = task.task.is_some_and(|task| task.shard == INFO.shard);
-        (!is_here && task.state.is_none()).then_some(task.task.is_some())
+    /// Returns a task of a batch about which the other shard can report: it has started, and is not known to be here.
+    fn away(&self, id: BatchId, number: u32) -> Option<PartView> {
+        let part = self.part(id, number).filter(|part| part.has_started && part.state.is_none())?;
+        part.task.is_none_or(|task| task.shard != INFO.shard).then_some(part)
+    }
+
+    fn part(&self, id: BatchId, number: u32) -> Option<PartView> {
+        self.batch(id)?.tasks.into_iter().find(|part| part.number == number)
     }
 
     fn batch(&self, id: BatchId) -> Option<BatchView> {
         self.shard.batch(&whole(id)).map(|found| found.view(&whole(id)))
     }
 
-    /// A live task receives the result of each task on which it depends, if that has one.
+    /// A live task receives the result of each task on which it depends, if that has one and still counts.
     fn check_inputs(&self, batch: &BatchView) -> Result<(), TestCaseError> {
         let is_here = |id: &TaskId| id.shard == INFO.shard;
         let live = batch.tasks.iter().filter(|part| part.state.is_none()).filter_map(|part| part.task.filter(is_here));
@@ -1038,6 +1134,10 @@ impl World {
                 part.depends_on.iter().zip(self.shard.inputs(&task)).filter(|(on, _)| on.failure.is_none())
             {
                 let id: TaskId = on.task_id.parse().expect("the id is valid");
+                let counts = |other: &PartView| (other.task, other.state) == (Some(id), Some(State::Completed));
+                if self.is_upgraded && !batch.tasks.iter().any(counts) {
+                    continue;
+                }
                 prop_assert_eq!(input.is_some(), is_here(&id));
                 if let Some(before) = Some(id).filter(is_here).and_then(|id| self.shard.task(id)) {
                     prop_assert_eq!(input.as_deref().map(str::as_bytes), before.result.as_deref());
@@ -1140,6 +1240,7 @@ impl World {
             steps: 0,
             save: None,
             open: false,
+            is_upgraded: self.is_upgraded,
         };
         std::mem::swap(&mut restored.names, &mut self.names);
         let compared = restored.compare().and_then(|()| restored.look_at_histories());
@@ -1297,10 +1398,18 @@ fn run_half(half: u8) {
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
     let operations = std::cell::Cell::new(0);
     let steps = proptest::collection::vec((step(), proptest::bool::weighted(0.3)), 1..600);
-    let outcome = runner.run(&steps, |steps| {
+    let upgrade = prop_oneof![Just(usize::MAX), Just(0usize), 0..300usize];
+    let outcome = runner.run(&(upgrade, steps), |(upgrade, steps)| {
         operations.set(operations.get() + steps.len());
         let mut world = World::new();
-        steps.iter().try_for_each(|(step, joined)| world.run(step, *joined))
+        for (place, (step, joined)) in steps.iter().enumerate() {
+            if place == upgrade {
+                world.is_upgraded = true;
+                world.apply(&Op::Batch(BatchOp::AdoptReruns), false)?;
+            }
+            world.run(step, *joined)?;
+        }
+        Ok(())
     });
     if let Err(failure) = outcome {
         panic!("{failure}\nreplay with CODEQ_MODEL_SEED={seed} CODEQ_MODEL_CASES={cases}");

@@ -5,12 +5,19 @@
 //! server's code. It uses plain maps, processes one task after the other and stores nothing on disk. Two indexes, of
 //! ready and of due tasks, make it fast enough for a log of a million operations.
 //!
+//! The keys of tasks depend on the order in which batches act, which the documents leave open. The model takes that
+//! order from the server.
+//!
 //! The model knows only the attempt and the entry of a token. It learns the secret part from the first answer that
 //! contains it ([`Model::learn`]).
 
 mod batch_homes;
+mod batch_rules;
+mod batch_runs;
 mod batches;
 mod callbacks;
+mod children;
+mod held;
 mod keys;
 mod operations;
 mod options;
@@ -83,6 +90,7 @@ impl Model {
         self.expire_callbacks();
         self.tidy_batches();
         self.take_step();
+        self.release_held();
         expired
     }
 
@@ -141,7 +149,8 @@ impl Model {
                 self.is_conserving = *begins;
                 Ok(Answer::Done)
             }
-            Call::SetStorageQuota => Ok(Answer::Done),
+            Call::SetStorageQuota | Call::Declare => Ok(Answer::Done),
+            Call::ForgetSessions { idle_since, keep } => Ok(self.forget_sessions(*idle_since, *keep)),
             Call::Read { tenant, task, .. } => Ok(match self.view(*task).filter(|view| view.tenant == *tenant) {
                 Some(view) => Answer::Found(Box::new(view)),
                 None => Answer::Missing,
@@ -155,7 +164,7 @@ impl Model {
             Call::Callback(callback) => self.callback(callback),
             Call::Schedule(call) => self.schedule_call(call),
             Call::Batch(call) => self.batch_call(call),
-            Call::Deliver { from, first, items } => self.deliver(*from, *first, items),
+            Call::Deliver { from, first, items, sizes } => self.deliver(*from, *first, items, sizes),
             Call::Confirm { by, last } => Ok(self.exchange.confirm(*by, *last)),
             Call::Operations { tenant, .. } => Ok(Answer::Operations(self.operations_of(*tenant))),
         }
@@ -481,7 +490,7 @@ impl Model {
         let item = self.item(key);
         item.stage = Stage::Ended { state, at, result, slice };
         if state == State::Completed {
-            item.options = Options::of(OptionValues { saved: Vec::new(), ..item.options.values() });
+            item.clear_saved();
         }
         item.error = error;
         item.cancel = None;
@@ -563,7 +572,7 @@ impl Model {
             return answer;
         }
         match create.key.and_then(|key| self.bound.get(&(queue, key))) {
-            // The limit does not apply to the tasks of batches.
+            // The task of a batch has waited for room, or needs none.
             None if create.options.values().part.is_some() => {}
             None => self.check_room(queue)?,
             Some(binding) => {
@@ -864,11 +873,18 @@ impl Model {
             _ => {}
         }
         let queue = (item.tenant, item.command);
+        let unique_key = item.key.filter(|_| redrive.readmits && item.options.values().unique.is_some());
         self.open(queue);
-        self.check_room(queue)?;
+        match unique_key {
+            Some(name) => self.bind_again(redrive, queue, name)?,
+            None => self.check_room(queue)?,
+        }
         self.leave(key);
         self.count_ending(key);
         let item = self.item(key);
+        if redrive.clears_saved {
+            item.clear_saved();
+        }
         if !redrive.keep_attempts {
             item.attempts = 0;
         }
@@ -882,6 +898,9 @@ impl Model {
         self.expiries.extend(expires_at.map(|time| (time, key)));
         self.join_keys(key, true);
         self.become_ready_after(key, redrive.delay);
+        if redrive.readmits {
+            self.reclaim_turn(key);
+        }
         self.tell_batch(key, None);
         let view = self.view(redrive.task).expect("it is live");
         Ok(Answer::Redriven(Box::new(view)))
@@ -901,6 +920,9 @@ impl Model {
         }
         item.webhook = edit.webhook.unwrap_or(item.webhook);
         item.payload = edit.payload.unwrap_or(item.payload);
+        if edit.clears_saved {
+            item.clear_saved();
+        }
         let priority = edit.priority.unwrap_or(item.priority).min(9);
         if priority != item.priority || edit.schedule.is_some() {
             // Without a new time, a delayed task keeps its due time.
@@ -943,6 +965,9 @@ impl Model {
         }
         *at = index;
         item.payload = amend.payload;
+        if amend.clears_saved {
+            item.clear_saved();
+        }
         item.max_attempts = amend.max_attempts.clamp(1, 1_000_000);
         self.notice(amend.task.key);
         Ok(Answer::Edited(Box::new(self.view(amend.task).expect("it is dead"))))

@@ -246,6 +246,8 @@ fn is_the_servers(call: &[u8]) -> bool {
             | Call::ResetTime
             | Call::Conserve(_)
             | Call::SetStorageQuota
+            | Call::Declare
+            | Call::ForgetSessions { .. }
             | Call::BulkStep(_)
             | Call::Callback(_)
             | Call::Schedule(_)

@@ -91,6 +91,7 @@ impl Reached {
             (Call::Amend(_), Answer::Edited(_)) => self.mark("K23-dead"),
             (Call::Amend(_), Answer::Rejected(Rejection::RecordChanged)) => self.mark("K23-changed"),
             (Call::Redrive(_), Answer::Redriven(_)) if self.with_another => self.mark("K24"),
+            (Call::Redrive(_), Answer::Rejected(Rejection::KeyConflict { .. })) => self.mark("K30-key"),
             (Call::Create(create), Answer::Created { task, .. }) if create.key.is_some() => {
                 self.keyed.insert(task.key, self.term);
             }
@@ -113,9 +114,17 @@ impl Reached {
                 if model.items().iter().any(|(_, answer)| matches!(answer, Answer::Rejected(_))) {
                     self.mark("K26-skipped");
                 }
+                if !step.barred.is_empty() {
+                    self.mark("K30-barred");
+                }
+                if model.items().len() < step.items.len() {
+                    self.mark("K30-room");
+                }
                 for (item, answer) in model.items() {
                     match (item, answer) {
                         (Call::Redrive(_), Answer::Redriven(_)) => self.mark("K25-redrive"),
+                        (Call::Redrive(_), Answer::Rejected(Rejection::KeyConflict { .. })) => self.mark("K30-key"),
+                        (Call::Edit(_), Answer::Edited(_)) => self.mark("K30-delayed"),
                         (Call::Delete(Delete { ended_at: Some(_), .. }), Answer::Done) => self.mark("K25-purge-dead"),
                         (Call::Delete(_), Answer::Done) => self.mark("K25-purge"),
                         (Call::Cancel { .. }, Answer::Cancelled | Answer::CancelRequested) => self.mark("K25-cancel"),

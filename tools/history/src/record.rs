@@ -348,6 +348,9 @@ pub enum Call {
         first: u64,
         /// The operations.
         items: Vec<Call>,
+        /// Their sizes in bytes, with which tasks count while they wait for room.
+        #[serde(default)]
+        sizes: Vec<u64>,
     },
     /// Forget sent operations that a shard has received. Only the server requests it, so there is no `op` line.
     Confirm {
@@ -366,6 +369,15 @@ pub enum Call {
     Conserve(bool),
     /// Change a quota of stored bytes, which refuses operations only before the log. There is no `op` line.
     SetStorageQuota,
+    /// Decide which list of schedules an owner may set. It changes no schedule, and there is no `op` line.
+    Declare,
+    /// Remove the producer sessions that have been idle longest. There is no `op` line.
+    ForgetSessions {
+        /// Sessions that have created a task after this entry stay.
+        idle_since: u64,
+        /// At least this number of sessions stay.
+        keep: u64,
+    },
     /// Read a task.
     Read {
         /// The tenant.
@@ -398,15 +410,17 @@ pub enum Call {
 #[serde(rename_all = "lowercase")]
 pub enum ScheduleCall {
     /// Create or replace a schedule.
-    Set {
-        /// Its name.
-        name: Name,
-        /// When it runs.
-        times: Timetable,
-        /// Digest of its other properties.
-        rest: Digest,
-        /// The tasks that it creates.
-        create: Create,
+    Set(SetSchedule),
+    /// Replace all schedules of an owner.
+    SetOwned {
+        /// The tenant.
+        tenant: Name,
+        /// The owner.
+        owner: Name,
+        /// Whether it takes schedules from other owners.
+        takes_over: bool,
+        /// The schedules, each with the digest of its declaration.
+        schedules: Vec<(u64, SetSchedule)>,
     },
     /// Pause or resume a schedule.
     Pause {
@@ -430,6 +444,19 @@ pub enum ScheduleCall {
     },
     /// Run or skip slots.
     Step(ScheduleStep),
+}
+
+/// The properties of a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SetSchedule {
+    /// Its name.
+    pub name: Name,
+    /// When it runs.
+    pub times: Timetable,
+    /// Digest of its other properties.
+    pub rest: Digest,
+    /// The tasks that it creates.
+    pub create: Create,
 }
 
 /// A step of a schedule. Times are in ms since the Unix epoch.
@@ -497,6 +524,54 @@ pub enum BatchCall {
         /// Whether the operation carries the record of a dormant batch.
         has_record: bool,
     },
+    /// Adopt the rules of version 0.5.
+    AdoptReruns,
+    /// Tell it that one of its tasks waits for room.
+    Held(Held),
+    /// Drop a task that waits for room.
+    Withdraw {
+        /// The batch.
+        id: u64,
+        /// The number of the task in the batch.
+        number: u32,
+    },
+    /// Run a task again.
+    Rerun(Rerun),
+    /// Continue without a task.
+    Skip {
+        /// The tenant.
+        tenant: Name,
+        /// The batch.
+        id: u64,
+        /// The number of the task in the batch.
+        number: u32,
+    },
+}
+
+/// A task of a batch that waits for room in the shard of its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Held {
+    /// The batch.
+    pub id: u64,
+    /// The number of the task in the batch.
+    pub number: u32,
+    /// The rejection that another task would receive.
+    pub limit: Rejection,
+    /// The size of its creation.
+    pub bytes: u64,
+}
+
+/// A request to run a task of a batch again.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Rerun {
+    /// The tenant.
+    pub tenant: Name,
+    /// The batch.
+    pub id: u64,
+    /// The tasks that the batch must be able to create again: number, creation and size.
+    pub definitions: Vec<(u32, Create, u64)>,
+    /// The number and the run of the task. Absent: the batch only keeps the definitions.
+    pub from: Option<(u32, u32)>,
 }
 
 /// The limits of batches in a shard that has left the rules of version 0.3. Times are milliseconds.
@@ -571,6 +646,35 @@ pub struct AddTasks {
     /// The batch and the number of the running task that sends the request.
     #[serde(default)]
     pub parent: Option<(u64, u32)>,
+    /// With `parent`, identifies each child on its own.
+    #[serde(default)]
+    pub recognition: Option<Recognition>,
+}
+
+/// What identifies the children in a request of a running task.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Recognition {
+    /// The run of the task in its batch.
+    pub run: u32,
+    /// Identifies the attempt of the task.
+    pub attempt: u64,
+    /// The identities of the tasks in their order. Empty if only the key of the request counts.
+    pub tasks: Vec<Identity>,
+    /// A task is new if another request of this attempt has the same identity.
+    pub keeps_equals: bool,
+    /// The identity of the child batch.
+    pub batch: Option<Identity>,
+    /// For a child batch that is recognised by its content and not by a key: the digest of all but its tasks.
+    pub frame: Option<u64>,
+}
+
+/// Identifies a child among those of its task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Identity {
+    /// Digest of the adding task, and of the child's key or else its content.
+    pub key: u64,
+    /// Digest of the content.
+    pub content: u64,
 }
 
 /// What happens to a task if one on which it depends does not complete.
@@ -607,7 +711,7 @@ pub struct NewPart {
 }
 
 /// A change of a task of a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Report {
     /// The batch.
     pub id: u64,
@@ -617,6 +721,17 @@ pub struct Report {
     pub task: Option<Task>,
     /// The state in which it ended. Absent: it is live.
     pub state: Option<State>,
+    /// The run of the task. For a child batch, the number of requests that have extended it.
+    #[serde(default)]
+    pub run: u32,
+    /// The tenant of a redriven task that was created under the rules of version 0.5.
+    #[serde(default)]
+    pub tenant: Option<Name>,
+}
+
+impl Report {
+    /// The `number` in a report to a child batch. With a `state`, its parent cancels it; without one, it has closed.
+    pub const OF_PARENT: u32 = u32::MAX;
 }
 
 /// The state of a batch.
@@ -730,6 +845,10 @@ pub struct OptionValues {
     pub logged: Option<(u64, u64)>,
     /// The batch of the task, and its number there.
     pub part: Option<(u64, u32)>,
+    /// The number of earlier tasks that its batch has created for this number.
+    pub run: u32,
+    /// The task of a batch enters its queue only if that has room.
+    pub waits_for_room: bool,
     /// Digests of the names and the values that its attempts have saved, ascending.
     pub saved: Vec<(Digest, Digest)>,
 }
@@ -841,6 +960,12 @@ pub struct Redrive {
     pub priority: Option<u8>,
     /// Digest of the payload after the redrive: the old one or a new one.
     pub payload: Digest,
+    /// The record has no saved values.
+    #[serde(default)]
+    pub clears_saved: bool,
+    /// The rules of version 0.5 apply: the task takes its unique key again, and its place in its ordering key.
+    #[serde(default)]
+    pub readmits: bool,
 }
 
 /// The edit of a waiting task. Absent fields do not change.
@@ -860,6 +985,9 @@ pub struct Edit {
     pub max_attempts: Option<u32>,
     /// Digest of the new webhook's URL.
     pub webhook: Option<Digest>,
+    /// Whether the task loses its saved values.
+    #[serde(default)]
+    pub clears_saved: bool,
 }
 
 /// The amendment of a dead task's record.
@@ -876,13 +1004,16 @@ pub struct Amend {
     pub payload: Digest,
     /// The maximum number of attempts in the new record.
     pub max_attempts: u32,
+    /// The record has no saved values.
+    #[serde(default)]
+    pub clears_saved: bool,
 }
 
 /// The action of a bulk operation on each task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum BulkAction {
-    /// Redrive dead tasks.
+    /// Redrive ended tasks, and give delayed ones a new time.
     Redrive {
         /// Whether to keep the number of attempts.
         keep_attempts: bool,
@@ -890,6 +1021,12 @@ pub enum BulkAction {
         delay: u64,
         /// The new priority, if it changes.
         priority: Option<u8>,
+        /// Whether the tasks lose their saved values.
+        #[serde(default)]
+        clears_saved: bool,
+        /// As in [`Redrive::readmits`]. The operation then waits for room.
+        #[serde(default)]
+        readmits: bool,
     },
     /// Delete dead tasks.
     PurgeDead,
@@ -939,8 +1076,11 @@ pub struct BulkStep {
     pub after: u64,
     /// Whether this is the last step.
     pub last: bool,
-    /// Actions on individual tasks: [`Call::Redrive`], [`Call::Delete`] or [`Call::Cancel`].
+    /// Actions on individual tasks: [`Call::Redrive`], [`Call::Edit`], [`Call::Delete`] or [`Call::Cancel`].
     pub items: Vec<Call>,
+    /// For each task whose batch does not allow its redrive, the number of `items` before it.
+    #[serde(default)]
+    pub barred: Vec<usize>,
     /// Number of tasks that the step only counts.
     pub counted: u64,
     /// Some of the counted tasks.
@@ -1150,6 +1290,15 @@ pub enum Answer {
     Edited(Box<View>),
     /// The request was applied, or its state already existed.
     Done,
+    /// A batch has the children of a request with a [`Recognition`].
+    Added {
+        /// The batch that has the tasks.
+        id: u64,
+        /// A key belongs to other content, so that some of the request had no effect.
+        has_discarded: bool,
+    },
+    /// This child batch must wake first, because it may be the one in the request.
+    ChildDormant(u64),
     /// The policy of the queue is in force.
     #[serde(rename = "ruled")]
     PolicySet {
@@ -1184,7 +1333,7 @@ pub struct Grant {
 }
 
 /// Why a logged operation was rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Rejection {
     /// The tenant has no live task with this id.

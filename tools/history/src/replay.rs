@@ -51,6 +51,10 @@ pub(crate) fn check(
             return Err(Finding::new("S23", what).into());
         }
     }
+    if let Some(id) = models.iter().find_map(Model::busy_batch).filter(|_| run.healed.is_some()) {
+        let what = format!("batch {id:x} still expects a task or a child batch to end after the drain");
+        return Err(Finding::new("L4", what).into());
+    }
     Ok(reached)
 }
 
@@ -221,6 +225,7 @@ impl Replay<'_> {
         let calls: Vec<_> = history.logged(body).map(|logged| logged.call).collect();
         for here in 0..calls.len() {
             let call: Call = decode(calls[here]);
+            self.learn_tenants(&call);
             self.reached.asked(&call, &self.model);
             let expected = self.model.apply(&call);
             self.reached.answered(&call, &expected);
@@ -262,6 +267,16 @@ impl Replay<'_> {
             self.look_at_the_clock(place, &call, &expected, index)?;
         }
         Ok(())
+    }
+
+    /// Gives the model the names of the tenants whose tasks may have to wait for room.
+    fn learn_tenants(&mut self, call: &Call) {
+        let Call::Deliver { items, .. } = call else { return };
+        for item in items {
+            if let Call::Create(create) = item {
+                self.model.learn_tenant(create.tenant, self.history.text(create.tenant));
+            }
+        }
     }
 
     /// A waiting claim may be in the log several times. Only the last attempt, which is the one that is answered, may

@@ -130,6 +130,8 @@ fn task_of(call: &Call) -> Option<Task> {
         | Call::ResetTime
         | Call::Conserve(_)
         | Call::SetStorageQuota
+        | Call::Declare
+        | Call::ForgetSessions { .. }
         | Call::Stats { .. }
         | Call::Pause { .. }
         | Call::Resume { .. }

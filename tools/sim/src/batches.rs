@@ -1,18 +1,19 @@
-//! What the leader of a shard does for batches, as in the server: it sends the outbox, leaves the rules of version 0.3,
-//! wakes dormant batches and lets idle ones expire. It also changes batches, as producers and running tasks do.
+//! What the leader of a shard does for batches, as in the server: it sends the outbox, adopts newer rules, wakes
+//! dormant batches and lets idle ones expire. It also changes batches, as producers, running tasks and operators do.
 
 use base::{Index, Millis, ShardId};
 use queue::batches::record::{Found, Page, key_of, read_result};
 use queue::batches::{
-    AddTasks, BatchDuties, BatchId, BatchLimits, BatchOf, BatchOp, BatchRow, DependsOn, IfFailed, NewPart, Parent,
-    PartView, When, home_of, new_id,
+    AddTasks, Addition, BatchDuties, BatchId, BatchLimits, BatchOf, BatchOp, BatchRow, BatchView, DependsOn, IfFailed,
+    NewPart, Parent, PartView, Standing, When, home_of, new_id,
 };
 use queue::op::Create;
 use queue::outbox::Dispatch;
-use queue::{Answer, Op, Outcome, Query, Rejection, codec};
+use queue::{Answer, Op, Outcome, Query, Rejection, State, codec};
 
 use crate::process::Process;
 use crate::request::{Response, ResponseBody};
+use crate::reruns;
 use crate::world::World;
 
 /// Limits that a run reaches. Most waiting tasks have 19 bytes.
@@ -56,15 +57,23 @@ fn outcome_of(response: Response) -> Option<Outcome> {
 impl World {
     pub(crate) fn run_batches(&mut self, n: usize, shard: ShardId) {
         let duties = self.process(n).batch_duties(shard);
-        if duties.is_legacy && self.rng.one_in(100) {
+        let must_adopt = self.is_upgraded() && !duties.is_current;
+        let has_requests = self.healed.is_none() && !must_adopt;
+        if must_adopt {
+            self.reach_if(&[(duties.resident > 0, "batch-upgraded")]);
+            self.propose_op(n, shard, &Op::Batch(BatchOp::AdoptReruns));
+        } else if duties.is_legacy && self.rng.one_in(100) {
             self.reach_if(&[(duties.resident > 0, "batch-adopted")]);
             self.propose_op(n, shard, &Op::Batch(BatchOp::Adopt));
         }
-        if self.healed.is_none() && self.rng.one_in(8) {
+        if has_requests && self.rng.one_in(8) {
             self.change_batch(n, shard, duties.is_legacy);
         }
-        if self.healed.is_none() && !duties.is_legacy && self.rng.one_in(2) {
-            self.add_children(n, shard);
+        if has_requests && !duties.is_legacy && self.rng.one_in(2) {
+            self.add_children(n, shard, duties.is_current);
+        }
+        if has_requests && duties.is_current && self.rng.one_in(4) {
+            self.repair_batch(n, shard);
         }
         if self.rng.one_in(20) {
             self.expire_batches(n, shard);
@@ -83,9 +92,8 @@ impl World {
         }
     }
 
-    /// Finds a batch in the memory or the checkpoint of a node. A dormant one must be there with its results, and a
-    /// closed one with its pages.
-    fn find_batch(&mut self, n: usize, id: BatchId) -> Option<Found> {
+    /// Looks for a batch in the memory and the checkpoint of a node. Returns whether it is dormant, and the batch.
+    fn locate_batch(&mut self, n: usize, id: BatchId) -> Option<(bool, Option<Found>)> {
         let home = home_of(&id);
         let query = Query::Batch(whole(id));
         let Some(Answer::Batch(located)) = self.process(n).query(home, &query) else { return None };
@@ -95,6 +103,18 @@ impl World {
         };
         let is_dormant = located.is_dormant();
         let found = located.resolve(&id, stored.as_ref().map(|row| (row.slice, &*row.bytes))).ok().flatten();
+        Some((is_dormant, found))
+    }
+
+    /// Returns a batch as a node has it, which need not lead its home.
+    pub(crate) fn read_batch(&mut self, n: usize, id: BatchId) -> Option<BatchView> {
+        Some(self.locate_batch(n, id)?.1?.view(&whole(id)))
+    }
+
+    /// Finds a batch at the leader of its home. A dormant one must be there with its results, and a closed one with
+    /// its pages.
+    fn find_batch(&mut self, n: usize, id: BatchId) -> Option<Found> {
+        let (is_dormant, found) = self.locate_batch(n, id)?;
         match &found {
             Some(dormant @ Found::Dormant(_)) => {
                 dormant.view(&whole(id)).tasks.iter().for_each(|task| self.check_result(n, id, task));
@@ -105,7 +125,11 @@ impl World {
             }
             None if is_dormant => self.violate("batches", format!("node {n} cannot read a dormant batch")),
             Some(Found::Resident(batch)) => {
-                self.reach_if(&[(batch.is_cancelled && batch.counts.waiting > 0, "batch-behind")]);
+                self.reach_if(&[
+                    (batch.is_cancelled && batch.counts.waiting > 0, "batch-behind"),
+                    (batch.tasks.iter().any(|task| task.held.is_some()), "batch-held"),
+                    (batch.tasks.iter().any(|task| task.standing == Standing::Superseded), "batch-superseded"),
+                ]);
             }
             None => {}
         }
@@ -181,14 +205,14 @@ impl World {
             let key = self.rng.below(200) as u8;
             let (key, is_sealed) = ([key; 16], key < 130);
             let request = AddTasks { tenant, id, is_new: what < 5, absent_at, key, is_sealed, ..AddTasks::default() };
-            self.with_tasks(request, is_legacy)
+            self.with_tasks(request, is_legacy, None)
         };
-        self.propose_change(n, id, &op, None);
+        self.propose_change(n, id, id, &op, None);
     }
 
     /// Lets a task of a batch or of one of its child batches add tasks or a child batch. Most such tasks run, and some
     /// repeat an earlier request.
-    fn add_children(&mut self, n: usize, home: ShardId) {
+    fn add_children(&mut self, n: usize, home: ShardId, is_current: bool) {
         let mut id = new_id(home, [self.rng.below(IDS) as u8; 16]);
         let (tenant, task) = loop {
             let Some(Found::Resident(batch)) = self.find_batch(n, id) else { return };
@@ -213,21 +237,52 @@ impl World {
             request = AddTasks { id: new_id(home, random.to_be_bytes()), is_new: true, is_sealed: true, ..request };
             mark = "batch-child";
         }
-        let op = self.with_tasks(request, false);
-        self.propose_change(n, id, &op, Some(mark));
+        let target = request.id;
+        let op = self.with_tasks(request, false, is_current.then_some(task.run));
+        self.propose_change(n, id, target, &op, Some(mark));
     }
 
-    /// Proposes a change of the batch `id`. If it succeeds, the run has reached `mark`.
-    fn propose_change(&mut self, n: usize, id: BatchId, op: &[u8], mark: Option<&'static str>) {
+    /// Skips a part of a batch or of one of its child batches, runs it again, or asks a meddler to redrive it.
+    fn repair_batch(&mut self, n: usize, home: ShardId) {
+        let mut id = new_id(home, [self.rng.below(IDS) as u8; 16]);
+        let (batch, part) = loop {
+            let Some(batch) = self.read_batch(n, id).filter(|batch| !batch.tasks.is_empty()) else { return };
+            let part = batch.tasks[self.rng.below(batch.tasks.len() as u64) as usize].clone();
+            match part.child.filter(|_| !self.rng.one_in(4)) {
+                Some(child) => id = child,
+                None => break (batch, part),
+            }
+        };
+        let failed = part.task.filter(|_| part.state.is_some_and(|state| state != State::Completed));
+        let (op, mark) = match (self.rng.below(4), failed) {
+            (0, _) => (BatchOp::Skip { tenant: &batch.tenant, id, number: part.number }, "batch-skipped"),
+            (1, _) => (reruns::rerun(&batch, &part), "batch-rerun"),
+            (_, Some(task)) => {
+                self.clients.to_redrive = Some((batch.tenant.to_string(), task));
+                return;
+            }
+            (_, None) => return,
+        };
+        self.wake_batch(n, id);
+        self.propose(n, home, &encoded(op), move |world, response| {
+            world.reach_if(&[(outcome_of(response) == Some(Outcome::Done), mark)]);
+        });
+    }
+
+    /// Proposes a change of the batch `id`, with tasks for `target`. If it succeeds, the run has reached `mark`.
+    fn propose_change(&mut self, n: usize, id: BatchId, target: BatchId, op: &[u8], mark: Option<&'static str>) {
         let (home, epoch) = (home_of(&id), self.nodes[n].epoch);
+        let leads = move |world: &World| world.nodes[n].epoch == epoch && world.led(n).contains(&home);
         self.propose(n, home, op, move |world, response| match outcome_of(response) {
-            Some(Outcome::Done) => mark.into_iter().for_each(|mark| world.reach(mark)),
+            Some(Outcome::Added(Addition::Done { id, .. })) if id != target => world.reach("batch-recognised"),
+            Some(Outcome::Done | Outcome::Added(Addition::Done { .. })) => {
+                mark.into_iter().for_each(|mark| world.reach(mark));
+            }
+            Some(Outcome::Added(Addition::Dormant(child))) if leads(world) => world.wake_batch(n, child),
             Some(Outcome::Rejected(Rejection::BatchLimit(limit))) => world.reach(&format!("batch-limit-{limit:?}")),
             Some(Outcome::Rejected(Rejection::RecordChanged)) => world.reach("batch-repeated-late"),
             Some(Outcome::Rejected(Rejection::ParentEnded)) => world.reach("batch-parent-ended"),
-            Some(Outcome::Rejected(Rejection::BatchDormant))
-                if world.nodes[n].epoch == epoch && world.led(n).contains(&home) =>
-            {
+            Some(Outcome::Rejected(Rejection::BatchDormant)) if leads(world) => {
                 world.reach("batch-woken");
                 world.wake_batch(n, id);
             }
@@ -236,21 +291,23 @@ impl World {
     }
 
     /// Encodes a request with some tasks. Those of a new batch have names, and callback tasks follow them. Most
-    /// depend on one of the first two tasks of the batch, and some on all.
-    fn with_tasks(&mut self, request: AddTasks<'_>, is_legacy: bool) -> Vec<u8> {
+    /// depend on one of the first two tasks of the batch, and some on all. `run`: that of the adding task, under the
+    /// rules of version 0.5. Some of its children have the same names.
+    fn with_tasks(&mut self, request: AddTasks<'_>, is_legacy: bool, run: Option<u32>) -> Vec<u8> {
         const NAMES: [&str; 2] = ["a", "b"];
         let AddTasks { tenant, is_new, .. } = request;
         let count = 1 + self.rng.below(if is_new { 8 } else { 3 }) as usize;
         let queues: Vec<_> = (0..30).map(|_| self.some_queue()).filter(|queue| queue.0 == tenant).take(count).collect();
         let payload = if self.rng.one_in(4) { r#""a part of a larger size""# } else { r#""part""# };
         let rng = &mut self.rng;
+        let has_names = is_new || (run.is_some() && rng.one_in(2));
         let tasks = queues.iter().enumerate().map(|(place, (_, command, shard))| {
             let when = place.checked_sub(5).map(|place| When::NAMES[place].0);
             let if_failed = IfFailed::NAMES[rng.below(if is_legacy { 1 } else { 3 }) as usize].0;
             let name = NAMES[usize::from(place > 1 && rng.one_in(3))];
             let depends = when.is_none() && place > 0 && !rng.one_in(3);
             NewPart {
-                name: NAMES.get(place).filter(|_| is_new).copied().unwrap_or_default(),
+                name: NAMES.get(place).filter(|_| has_names).copied().unwrap_or_default(),
                 depends_on: depends.then_some(DependsOn { name, if_failed }).into_iter().collect(),
                 after_all: (when.is_none() && !is_legacy && rng.one_in(5)).then_some(if_failed),
                 when,
@@ -258,7 +315,11 @@ impl World {
                 task: Create::new(tenant, command, payload.as_bytes()),
             }
         });
-        encoded(BatchOp::Add(AddTasks { tasks: tasks.collect(), ..request }))
+        let mut request = AddTasks { tasks: tasks.collect(), ..request };
+        if let Some(run) = run {
+            reruns::identify_children(&mut request, run, self.rng.next_u64());
+        }
+        encoded(BatchOp::Add(request))
     }
 }
 

@@ -8,7 +8,7 @@ use base::{Index, Millis, ScheduleTime, ShardId};
 use queue::bulk::steps::Ahead;
 use queue::bulk::{BulkId, BulkKind, Operation};
 use queue::op::Create;
-use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SetSchedule, Timetable};
+use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SetOwned, SetSchedule, Timetable};
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
 use queue::{Answer, Op, Outcome, Query};
 
@@ -16,6 +16,7 @@ use crate::options::Options;
 use crate::process::Process;
 use crate::record::{rule, timetable};
 use crate::request::{Response, ResponseBody};
+use crate::reruns;
 use crate::world::World;
 
 /// A duty of a leader.
@@ -32,6 +33,7 @@ pub(crate) const DUTIES: &[Duty] = &[
     Duty { is_enabled: |options| options.schedules > 0, interval: 300_000, perform: World::run_schedules },
     Duty { is_enabled: |options| options.batches > 0, interval: 100_000, perform: World::run_batches },
     Duty { is_enabled: |options| options.pressure > 0, interval: 300_000, perform: World::run_pressure },
+    Duty { is_enabled: |options| options.upgrade_ms > 0, interval: 5_000_000, perform: World::run_upgraded },
 ];
 
 /// Delay after a failed try of a callback, and the last try.
@@ -100,11 +102,14 @@ impl World {
         // Sometimes a search has no time and continues later.
         let has_time = !self.rng.one_in(8);
         let (_, reached) = self.nodes[n].directory.read_page(shard, &mut listing, has_time);
-        let Some(page) = ahead.page(&operation, listing.found, listing.places, &reached) else {
+        let Some(mut page) = ahead.page(&operation, listing.found, listing.places, &reached) else {
             return self.after_on(n, pace, move |world| world.take_step(n, shard, id, ahead));
         };
         if plan.kind == BulkKind::Cancel && plan.force {
             self.clients.forced.extend(page.tasks.iter().map(|task| task.id));
+        }
+        if operation.readmits() {
+            page.barred = reruns::barred(&page.tasks, |batch| self.read_batch(n, batch));
         }
         let step = plan.step(&operation, &page);
         if self.rng.one_in(20) {
@@ -188,7 +193,7 @@ impl World {
         }
     }
 
-    /// Creates, pauses, resumes or deletes a schedule of any queue.
+    /// Creates, pauses, resumes or deletes a schedule of any queue, or makes it the only one of an owner.
     fn change_schedule(&mut self, n: usize, now: ScheduleTime) {
         let (tenant, command, shard) = self.some_queue();
         let rng = &mut self.rng;
@@ -203,8 +208,14 @@ impl World {
         let command = &*command;
         let of = ScheduleName { tenant, command, name };
         let task = Create::new(tenant, command, b"\"slot\"");
+        let set = SetSchedule { name, rule: &rule, missed, request: "{}", task };
+        if what < 2 && self.is_upgraded() {
+            let (owner, takes_over) = (["o0", "o1"][what as usize], self.rng.one_in(2));
+            let schedules = vec![([self.rng.below(3) as u8; 16], set)];
+            return self.propose_op(n, shard, &Op::SetOwned(SetOwned { tenant, owner, takes_over, schedules }));
+        }
         let op = match what {
-            0..4 => ScheduleOp::Set(Box::new(SetSchedule { name, rule: &rule, missed, request: "{}", task })),
+            0..4 => ScheduleOp::Set(Box::new(set)),
             4..7 => ScheduleOp::Pause { of, is_paused: what == 4 },
             _ => ScheduleOp::Remove(of),
         };

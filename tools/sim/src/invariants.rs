@@ -17,6 +17,7 @@ use replica::{Role, ShardStatus};
 use crate::clock::EPOCH_MS;
 use crate::observed::{Committed, FIRST_ENTRY, Progress};
 use crate::process::Replica;
+use crate::upgrade;
 use crate::world::World;
 
 /// Maximum number of entries that a leader commits before it has applied a change of members.
@@ -235,7 +236,9 @@ impl World {
         if status.skipped > 0 {
             return self.blame("I8", n, at, "has skipped an entry");
         }
+        let has_upgrade = self.options.upgrade_ms > 0;
         let Some(machine) = self.process(n).machine(at.0) else { return };
+        let features = if has_upgrade { upgrade::hash(machine) } else { 0 };
         let (state, past) = (hash(machine), past_deadline(machine.next_due(), machine.stamps()));
         let (schedule, passed) = (machine.stamps().schedule.0, self.time / 1_000);
         if schedule > EPOCH_MS + passed + passed * AHEAD_MAX.0 / 100 + AHEAD_MAX.1 + self.faults.jumped {
@@ -249,7 +252,7 @@ impl World {
             }
         }
         let members = u64::from(crc32c(0, &self.process(n).node.runner.replica.members(at.0).encode()));
-        let hash = mix_all(&[state, members]);
+        let hash = mix_all(&[state, features, members]);
         let (known, first) = *self.observed.states.entry(at).or_insert((hash, n));
         if known != hash {
             self.blame("I5", n, at, &format!("differs from n{}", first + 1));

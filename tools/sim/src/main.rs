@@ -67,10 +67,17 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     batch-limit-Depth batch-grown batch-child batch-parent-ended batch-page batch-behind \
     elected-early schedule-ended reported-hung reported-slow incomplete-log rebuilt \
     refused-memory refused-disk refused-quota left-out pressure-repeat pressure-drained conserving overdue-leader \
-    overdue-follower overdue-waits";
+    overdue-follower overdue-waits K30-key K30-barred K30-room K30-delayed batch-upgraded batch-held batch-rerun \
+    batch-skipped batch-superseded batch-recognised";
 
-/// The seeds that once failed. They have pressure only if that word follows their number.
+/// The seeds that once failed. They have `pressure` and an `upgrade` only if these words follow their numbers.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
+
+/// Returns these seeds, each with the rest of its line.
+fn regressions() -> impl Iterator<Item = (u64, &'static str)> {
+    let lines = REGRESSIONS.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));
+    lines.filter_map(|(seed, words)| Some((seed.parse::<u64>().ok()?, words)))
+}
 
 /// The results of all seeds.
 #[derive(Default)]
@@ -105,7 +112,7 @@ fn main() -> ExitCode {
         count => count,
     };
     let count = arguments.seeds.unwrap_or(if end.is_some() { u64::MAX / 2 } else { u64::from(!arguments.regress) });
-    let regressions = REGRESSIONS.lines().filter_map(|line| line.trim_end_matches(" pressure").parse().ok());
+    let regressions = regressions().map(|(seed, _)| seed);
     let seeds = regressions.filter(|_| arguments.regress).chain((arguments.seed..).take(count as usize));
     let seeds = Mutex::new(seeds);
     let totals = Mutex::new(Totals::default());
@@ -136,8 +143,9 @@ fn main() -> ExitCode {
 
 fn options(seed: u64, arguments: &Arguments) -> Options {
     let drawn = Options::draw(seed, &arguments.focus).and_then(|mut options| {
-        if REGRESSIONS.lines().any(|line| line.parse::<u64>() == Ok(seed)) {
-            options.pressure = 0;
+        if let Some((_, words)) = regressions().find(|(known, _)| *known == seed) {
+            options.pressure *= u64::from(words.contains("pressure"));
+            options.upgrade_ms *= u64::from(words.contains("upgrade"));
         }
         arguments.sets.iter().try_for_each(|set| options.set(set))?;
         Ok(options)

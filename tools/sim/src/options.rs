@@ -188,6 +188,8 @@ options! {
     batches: calm 0, drawn u64::from(storm_ms.is_multiple_of(3));
     /// 1: saves are small, and room is scarce at times. [`Options::draw`] draws it with a generator of its own.
     pressure: calm 0, drawn 0;
+    /// Time from which nodes propose what version 0.5 does; 0: never. It has a generator of its own, too.
+    upgrade_ms: calm 0, drawn 0;
 }
 
 /// A recurring fault.
@@ -267,6 +269,12 @@ impl Options {
         }
         let has_pressure = SplitMix::new(mix_all(&[seed, 4])).one_in(6);
         options.pressure = u64::from(has_pressure && classes.is_empty());
+        let mut rng = SplitMix::new(mix_all(&[seed, 5]));
+        options.upgrade_ms = match rng.below(3) {
+            0 => 0,
+            1 => 1,
+            _ => between(&mut rng, 2_000, options.storm_ms / 2),
+        };
         Ok(options)
     }
 

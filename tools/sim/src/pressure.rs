@@ -41,7 +41,7 @@ fn decode(operation: &[u8]) -> Op<'_> {
 fn drains(op: &Op<'_>) -> bool {
     match op {
         Op::Claim(_) | Op::Extend { .. } | Op::Progress { .. } | Op::EndAttempt { .. } => true,
-        Op::BulkStep(step) => step.items.iter().all(|item| drains(&decode(item))),
+        Op::BulkStep(step) => step.items.iter().all(|item| item.is_empty() || drains(&decode(item))),
         _ => matches!(op, Op::Cancel { .. } | Op::Delete(_) | Op::Discard(_) | Op::BulkStart(_)),
     }
 }

@@ -1,31 +1,36 @@
-//! Batches: which of their tasks can start, and the operations that the shards send to each other for them. All tasks
-//! of a batch are examined after each change.
+//! The operations on batches, and those that the shards send to each other for them.
 
 use std::collections::BTreeMap;
 
 use super::state::Model;
-use super::state::batch::{Batch, Order, Part, PartState, Residence, last};
+use super::state::batch::{Batch, Edition, Residence};
+use super::state::exchange::{cancellation, home_of, last, reported};
+use super::state::part::PartState;
 use crate::record::{
-    AddTasks, Answer, BatchCall, BatchLimit, BatchState, Call, Create, Digest, IfFailed, Name, NewPart, OptionValues,
-    Options, Rejection, Report, State,
+    AddTasks, Answer, BatchCall, BatchState, Call, Held, IfFailed, Name, NewPart, OptionValues, Rejection, Report,
+    State,
 };
 
 impl Model {
     /// Returns the state of a batch.
     pub fn batch(&self, id: u64) -> Option<BatchState> {
         let batch = self.batches.get(&id)?;
-        let (callbacks, tasks): (Vec<&Part>, Vec<&Part>) = batch.parts.iter().partition(|part| !part.counts());
-        let count = |is_it: fn(PartState) -> bool| tasks.iter().filter(|part| is_it(part.at)).count() as u64;
+        let count = |is_it: fn(PartState) -> bool| batch.counted().filter(|part| is_it(part.at)).count() as u64;
         let counts = [
-            count(|at| at == PartState::Waiting),
+            count(|at| matches!(at, PartState::Waiting | PartState::Held(_))),
             count(|at| matches!(at, PartState::Started | PartState::Live)),
             count(|at| at == PartState::Ended(State::Completed)),
             count(|at| at == PartState::Ended(State::Failed)),
             count(|at| at == PartState::Ended(State::Dead)),
             count(|at| at == PartState::Ended(State::Cancelled)),
         ];
-        let called = callbacks.iter().filter(|part| part.at != PartState::Waiting).count() as u64;
+        let called = batch.parts.iter().filter(|part| part.is_callback() && !part.waits()).count() as u64;
         Some(BatchState { id, sealed: batch.sealed, cancelled: batch.cancelled, called, counts })
+    }
+
+    /// Returns a batch that must change without a further request, under the rules of version 0.5.
+    pub fn busy_batch(&self) -> Option<u64> {
+        self.batches.values().find(|batch| batch.edition == Edition::V0_5 && !batch.is_idle()).map(|batch| batch.id)
     }
 
     /// Returns the sent operations that are not confirmed, by receiver and number.
@@ -55,22 +60,38 @@ impl Model {
 
     pub(super) fn batch_call(&mut self, call: &BatchCall) -> Result<Answer, Rejection> {
         match call {
-            BatchCall::Add(request) => self.add_tasks(request)?,
+            BatchCall::Add(AddTasks { recognition: Some(_), .. })
+            | BatchCall::Held(_)
+            | BatchCall::Rerun(_)
+            | BatchCall::Skip { .. }
+                if self.edition < Edition::V0_5 =>
+            {
+                return Err(Rejection::RecordChanged);
+            }
+            BatchCall::Add(request) => return self.add_tasks(request),
             BatchCall::Cancel { tenant, id } => {
-                if !self.resident(*tenant, *id)?.ok_or(Rejection::NoBatch)?.cancelled || self.has_adopted {
-                    self.cancel_batch(*id);
+                if !self.resident(*tenant, *id)?.ok_or(Rejection::NoBatch)?.cancelled || self.edition > Edition::V0_3 {
+                    self.change_batch(*id, Batch::cancel);
                 }
             }
             BatchCall::Report(report) => self.hear(report),
             BatchCall::Adopt => self.adopt(),
             BatchCall::Wake { id, updated_at } => self.wake_batch(*id, *updated_at)?,
             BatchCall::Expire { id, updated_at, has_record } => self.expire_batch(*id, *updated_at, *has_record)?,
+            BatchCall::AdoptReruns => {
+                self.adopt();
+                self.edition = Edition::V0_5;
+            }
+            BatchCall::Held(held) => self.hear_held(held),
+            BatchCall::Withdraw { id, number } => self.withdraw(*id, *number),
+            BatchCall::Rerun(rerun) => self.rerun(rerun)?,
+            BatchCall::Skip { tenant, id, number } => self.skip(*tenant, *id, *number as usize)?,
         }
         Ok(Answer::Done)
     }
 
     /// Returns a batch that a request can change. `None`: it is closed or does not exist.
-    fn resident(&self, tenant: Name, id: u64) -> Result<Option<&Batch>, Rejection> {
+    pub(super) fn resident(&self, tenant: Name, id: u64) -> Result<Option<&Batch>, Rejection> {
         match self.batches.get(&id) {
             Some(batch) if batch.residence == Residence::Dormant => Err(Rejection::BatchDormant),
             Some(batch) if batch.residence == Residence::Resident && batch.tenant != tenant => Err(Rejection::NoBatch),
@@ -78,18 +99,10 @@ impl Model {
         }
     }
 
-    pub(super) fn cancel_batch(&mut self, id: u64) {
-        self.change_batch(id, |batch, _| {
-            batch.sealed = true;
-            batch.cancelled = true;
-            batch.cancelling = batch.cancelling.or((!batch.parts.is_empty()).then_some(0));
-        });
-    }
-
-    fn add_tasks(&mut self, request: &AddTasks) -> Result<(), Rejection> {
+    fn add_tasks(&mut self, request: &AddTasks) -> Result<Answer, Rejection> {
         let is_extended =
             |new: &NewPart| new.after_all.is_some() || new.depends_on.iter().any(|(_, how)| *how != IfFailed::Wait);
-        if !self.has_adopted && (request.parent.is_some() || request.tasks.iter().any(is_extended)) {
+        if self.edition == Edition::V0_3 && (request.parent.is_some() || request.tasks.iter().any(is_extended)) {
             return Err(Rejection::RecordChanged);
         }
         if let Some(parent) = request.parent {
@@ -99,79 +112,20 @@ impl Model {
         match known {
             None if !request.is_new => return Err(Rejection::NoBatch),
             None => self.check_absent(request)?,
-            Some(batch) if batch.requests.contains(&request.key) || request.is_new => return Ok(()),
-            Some(batch) if batch.sealed && request.is_sealed && request.tasks.is_empty() => return Ok(()),
+            Some(batch) if batch.knows(request)? || request.is_new => return Ok(Answer::Done),
+            Some(batch) if batch.sealed && request.is_sealed && request.tasks.is_empty() => return Ok(Answer::Done),
             Some(batch) if batch.sealed => return Err(Rejection::BatchSealed),
             Some(_) => {}
         }
-        let batch = self.grown(known, request)?;
-        self.keep_grown(batch, request);
-        Ok(())
-    }
-
-    /// Returns the batch `known`, or a new one, with the tasks of a request.
-    fn grown(&self, known: Option<&Batch>, request: &AddTasks) -> Result<Batch, Rejection> {
-        let mut batch = known.cloned().unwrap_or_else(|| Batch::new(request.tenant, self.index));
-        batch.add(&request.tasks)?;
-        self.check_batch_limits(known, &batch)?;
-        if !self.has_adopted || request.is_new || !request.tasks.is_empty() {
-            batch.requests.push(request.key);
-        }
-        Ok(batch)
-    }
-
-    /// Stores a batch that a request has grown, and decides on its new tasks.
-    fn keep_grown(&mut self, batch: Batch, request: &AddTasks) {
-        self.batches.insert(request.id, batch);
-        self.change_batch(request.id, |batch, orders| {
-            batch.sealed |= request.is_sealed;
-            for number in batch.parts.len() - request.tasks.len()..batch.parts.len() {
-                if batch.parts[number].after_all().is_none() {
-                    batch.decide(number, orders);
-                }
-            }
-        });
-    }
-
-    /// Applies the request of the running task `number` of the batch `id`.
-    fn add_children(&mut self, request: &AddTasks, (id, number): (u64, u32)) -> Result<(), Rejection> {
-        let parent = self.resident(request.tenant, id)?.ok_or(Rejection::NoBatch)?;
-        if parent.requests.contains(&request.key) {
-            return Ok(());
-        }
-        let part = parent.parts.get(number as usize).ok_or(Rejection::NoBatch)?;
-        if parent.cancelled || !part.counts() {
-            return Err(Rejection::BatchSealed);
-        }
-        if !part.runs() || part.child.is_some() {
-            return Err(Rejection::ParentEnded);
-        }
+        let new = Batch::new(request, self.index);
+        let batch = known.unwrap_or(&new);
+        let parts = batch.new_parts(request, None)?;
+        self.check_batch_limits(batch, &parts)?;
         if request.is_new {
-            return self.add_child_batch(request, id);
+            self.enter_memory(new);
         }
-        let batch = self.grown(Some(parent), request)?;
-        self.keep_grown(batch, request);
-        Ok(())
-    }
-
-    fn add_child_batch(&mut self, request: &AddTasks, id: u64) -> Result<(), Rejection> {
-        if !matches!(self.resident(request.tenant, request.id), Ok(None)) {
-            return Err(Rejection::BatchConflict);
-        }
-        let mut parent = self.batches[&id].clone();
-        if parent.depth >= self.batch_limits.depth {
-            return Err(Rejection::BatchLimit(BatchLimit::Depth));
-        }
-        Batch::new(request.tenant, self.index).add(&request.tasks)?;
-        let place = (id, parent.parts.len() as u32);
-        parent.parts.push(Part { new: None, child: Some(request.id), on: Vec::new(), at: PartState::Live, task: None });
-        parent.requests.push(request.key);
-        parent.updated_at = self.schedule;
-        self.check_batch_limits(self.batches.get(&id), &parent)?;
-        let child = Batch { parent: Some(place), depth: parent.depth + 1, ..self.grown(None, request)? };
-        self.batches.insert(id, parent);
-        self.keep_grown(child, request);
-        Ok(())
+        self.change_batch(request.id, |batch| batch.grow(request, parts));
+        Ok(Answer::Done)
     }
 
     /// At the start of an entry, the batch that has been behind longest takes a step, unless the outbox is long.
@@ -179,110 +133,100 @@ impl Model {
         let behind = self.batches.iter().filter(|(_, batch)| batch.behind);
         let first = behind.min_by_key(|(id, batch)| (batch.updated_at, id.swap_bytes())).map(|(id, _)| *id);
         if let Some(id) = first.filter(|_| (self.unconfirmed().count() as u64) < self.batch_limits.step) {
-            self.change_batch(id, |batch, _| batch.behind = false);
+            self.change_batch(id, |batch| {
+                batch.behind = false;
+                batch.proceed();
+            });
         }
     }
 
-    /// Changes a batch, lets it take a step unless it is behind, sends what follows, and closes it if it can.
-    fn change_batch(&mut self, id: u64, change: impl FnOnce(&mut Batch, &mut Vec<Order>)) {
+    /// Changes a batch, sends what follows, and closes it if it can.
+    pub(super) fn change_batch(&mut self, id: u64, change: impl FnOnce(&mut Batch)) {
         let batch = self.batches.get_mut(&id).expect("the batch exists");
-        let (ending, mut orders) = (batch.ending(), Vec::new());
-        change(batch, &mut orders);
-        if !batch.behind {
-            batch.step(if self.has_adopted { self.batch_limits.step } else { u64::MAX }, self.has_adopted, &mut orders);
+        (batch.edition, batch.updated_at) = (self.edition, self.schedule);
+        batch.step = if self.edition == Edition::V0_3 { u64::MAX } else { self.batch_limits.step };
+        let before = (batch.ending(), batch.run);
+        change(batch);
+        let (state, run) = (batch.ending(), batch.run);
+        if let Some((id, number)) = batch.parent.filter(|_| (state, run) != before) {
+            batch.messages.push(reported(Report { id, number, state, run, ..Report::default() }));
         }
-        batch.call_back(self.has_adopted, &mut orders);
-        batch.updated_at = self.schedule;
-        for (shard, call) in orders.into_iter().map(|order| call_for(id, batch, order)) {
-            self.exchange.send(shard, call);
-        }
-        if let Some((id, number)) = batch.parent.filter(|_| batch.ending() != ending) {
-            let report = Report { id, number, task: None, state: batch.ending() };
-            self.exchange.send(self.shard, Call::Batch(Box::new(BatchCall::Report(report))));
+        for message in batch.messages.drain(..) {
+            self.exchange.send(message);
         }
         self.close_if_final(id);
     }
 
-    /// A batch learns about a change of one of its tasks or child batches.
+    /// A batch learns about a change of one of its tasks, of a child batch or of its parent.
     pub(super) fn hear(&mut self, report: &Report) {
-        let Some(batch) = self.batches.get_mut(&report.id) else { return };
-        match batch.residence {
-            Residence::Resident => {}
-            Residence::Dormant => return batch.parked.push(*report),
-            Residence::Closed { .. } => return,
+        let batch = match self.batches.get_mut(&report.id) {
+            Some(batch) if batch.residence == Residence::Resident => batch,
+            Some(batch) if batch.residence == Residence::Dormant => return batch.parked.push(*report),
+            _ => return self.cancel_stray(report.tenant, report),
+        };
+        if self.edition == Edition::V0_5 && report.number == Report::OF_PARENT {
+            let cancels = report.state.is_some() && !batch.cancelled;
+            self.change_batch(report.id, |batch| if cancels { batch.cancel() } else { batch.proceed() });
+        } else if self.edition == Edition::V0_3 || batch.expects(report) {
+            self.change_batch(report.id, |batch| batch.apply_report(report));
+        } else {
+            let tenant = batch.tenant;
+            self.cancel_stray(Some(tenant), report);
         }
-        let number = report.number as usize;
-        let Some(part) = batch.parts.get(number) else { return };
-        let is_new = part.at == PartState::Started;
-        let is_known = part.exists() && part.task == report.task && !part.has_completed();
-        // The report is about an expired batch that had the same id.
-        if self.has_adopted && !is_new && !is_known {
-            return;
-        }
-        self.change_batch(report.id, |batch, orders| {
-            let part = &mut batch.parts[number];
-            let is_failed_child = part.child.is_some() && part.at == PartState::Ended(State::Failed);
-            part.task = report.task;
-            part.at = match report.state {
-                None if part.exists() => PartState::Live,
-                state => PartState::Ended(state.unwrap_or(State::Failed)),
-            };
-            batch.died |= part.counts() && matches!(report.state, Some(State::Failed | State::Dead));
-            if batch.cancelled && part.counts() && part.runs() && (is_new || is_failed_child) {
-                orders.push(Order::Cancel(number));
-            }
-        });
     }
 
-    /// A task has changed: its batch must learn about it.
+    /// Cancels a task that is live although its batch no longer counts it.
+    fn cancel_stray(&mut self, tenant: Option<Name>, report: &Report) {
+        if let (Edition::V0_5, Some(tenant), Some(task), None) = (self.edition, tenant, report.task, report.state) {
+            self.exchange.send(cancellation(tenant, task));
+        }
+    }
+
+    pub(super) fn hear_held(&mut self, held: &Held) {
+        if self.batches.get(&held.id).is_some_and(|batch| batch.residence == Residence::Resident) {
+            self.change_batch(held.id, |batch| batch.hold(held));
+        }
+    }
+
+    /// A task has ended in `state`, or was redriven: its batch must learn about it.
     pub(super) fn tell_batch(&mut self, key: u64, state: Option<State>) {
-        let Some((id, number)) = self.tasks[&key].options.values().part else { return };
-        let report = Report { id, number, task: Some(self.task(key)), state };
-        let home = home_of(id);
-        if home == self.shard {
+        let options = self.tasks[&key].options.values();
+        let tenant = (options.waits_for_room && state.is_none()).then_some(self.tasks[&key].tenant);
+        let report = Report { task: Some(self.task(key)), state, tenant, ..Report::default() };
+        self.report_part(&options, report);
+    }
+
+    /// Passes a report to the batch of the task with these options, if it has one.
+    pub(super) fn report_part(&mut self, options: &OptionValues, report: Report) {
+        let Some((id, number)) = options.part else { return };
+        let report = Report { id, number, run: options.run, ..report };
+        if home_of(id) == self.shard {
             self.hear(&report);
         } else {
-            self.exchange.send(home, Call::Batch(Box::new(BatchCall::Report(report))));
+            self.exchange.send(reported(report));
         }
     }
 
     /// Applies operations from another shard, except those that have arrived before.
-    pub(super) fn deliver(&mut self, from: u16, first: u64, items: &[Call]) -> Result<Answer, Rejection> {
+    pub(super) fn deliver(
+        &mut self,
+        from: u16,
+        first: u64,
+        items: &[Call],
+        sizes: &[u64],
+    ) -> Result<Answer, Rejection> {
         let last = last(&self.exchange.received, from);
         if first > last + 1 {
             return Err(Rejection::RecordChanged);
         }
-        for (number, item) in (first..).zip(items).filter(|(number, _)| *number > last) {
-            self.exchange.received.insert((from, number), item.clone());
-            if let (Call::Create(_), Ok(Answer::Created { task, .. })) = (item, self.apply_one(item)) {
-                self.tell_batch(task.key, None);
+        for (place, item) in items.iter().enumerate().skip((last + 1 - first) as usize) {
+            self.exchange.received.insert((from, first + place as u64), item.clone());
+            match item {
+                Call::Create(create) => self.receive(create, sizes.get(place).copied().unwrap_or_default()),
+                // The sender does not learn about a rejection.
+                _ => drop(self.apply_one(item)),
             }
         }
         Ok(Answer::Done)
-    }
-}
-
-fn home_of(id: u64) -> u16 {
-    (id as u16).swap_bytes()
-}
-
-/// Returns the receiver and the operation of an order of the batch `id`.
-fn call_for(id: u64, batch: &Batch, order: Order) -> (u16, Call) {
-    let tenant = batch.tenant;
-    match order {
-        Order::Create(number) => {
-            let new = batch.parts[number].new.as_ref().expect("only tasks start");
-            let options = OptionValues { part: Some((id, number as u32)), ..new.task.options.values() };
-            (new.shard, Call::Create(Create { options: Options::of(options), ..new.task.clone() }))
-        }
-        Order::Cancel(number) => match &batch.parts[number] {
-            Part { child: Some(id), .. } => {
-                (home_of(*id), Call::Batch(Box::new(BatchCall::Cancel { tenant, id: *id })))
-            }
-            part => {
-                let task = part.task.expect("the task was created");
-                (task.shard, Call::Cancel { tenant, task, reason: Digest::of(b"BATCH_CANCELLED"), force: false })
-            }
-        },
     }
 }

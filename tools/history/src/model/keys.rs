@@ -31,6 +31,7 @@ impl Model {
 
     /// Makes a task available that has just become ready, unless it must wait for its keys.
     pub(super) fn arrive(&mut self, task: u64) {
+        self.displaced.remove(&task);
         if let Some(key) = self.key_of(task, Kind::Ordering) {
             self.turns.entry(key).or_insert(task);
         }
@@ -128,17 +129,41 @@ impl Model {
         some.into_iter().for_each(|(_, task)| self.balance(task));
     }
 
-    /// Gives the turn of a task that has ended to the oldest one that is ready.
+    /// Takes the turn from a newer task that is not leased, if a task that has just been redriven is ready.
+    pub(super) fn reclaim_turn(&mut self, task: u64) {
+        let is_ready = matches!(self.tasks[&task].stage, Stage::Held);
+        let holder = self.key_of(task, Kind::Ordering).and_then(|key| self.turns.get(&key).copied());
+        let Some(holder) = holder.filter(|holder| is_ready && *holder > task) else { return };
+        match self.tasks[&holder].stage {
+            Stage::Leased { .. } => {}
+            Stage::DelayedByLease(_) | Stage::DelayedBySchedule(_) => {
+                self.pass_turn(holder);
+                self.displaced.insert(holder);
+            }
+            _ => {
+                self.leave(holder);
+                self.pass_turn(holder);
+                self.item(holder).stage = Stage::Held;
+                self.count_held(holder, true);
+            }
+        }
+    }
+
+    /// Gives the turn of a task to the oldest other one that is ready, or that has lost the turn to a redrive.
     pub(super) fn pass_turn(&mut self, task: u64) {
+        self.displaced.remove(&task);
         let Some(key) = self.key_of(task, Kind::Ordering).filter(|key| self.turns.get(key) == Some(&task)) else {
             return;
         };
         self.turns.remove(&key);
         let mut others = self.keyed.get(&key).into_iter().flatten().copied();
-        let next = others.find(|other| *other != task && matches!(self.tasks[other].stage, Stage::Held));
+        let waits = |other: &u64| matches!(self.tasks[other].stage, Stage::Held) || self.displaced.contains(other);
+        let next = others.find(|other| *other != task && waits(other));
         if let Some(next) = next {
             self.turns.insert(key, next);
-            self.offer(next);
+            if !self.displaced.remove(&next) {
+                self.offer(next);
+            }
         }
     }
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use super::state::bulk::{Operation, Violation};
 use super::state::{Model, Stage};
 use crate::record::{
-    Answer, BulkAction, BulkStart, BulkState, BulkStep, Call, Delete, Name, Progress, Redrive, Rejection, State, Task,
+    Answer, BulkAction, BulkStart, BulkState, BulkStep, Call, Delete, Edit, Name, Progress, ReadyAt, Redrive,
+    Rejection, State, Task,
 };
 
 /// Maximum number of sample tasks of a dry run.
@@ -69,6 +70,7 @@ impl Model {
             fitting: BTreeSet::new(),
             steady: BTreeSet::new(),
             touched: BTreeSet::new(),
+            barred: 0,
         };
         operation.fitting = self.tasks.keys().copied().filter(|key| self.fits(&operation, *key)).collect();
         operation.steady = operation.fitting.clone();
@@ -149,13 +151,18 @@ impl Model {
         let mut skipped = 0;
         let mut items = Vec::new();
         for item in &step.items {
-            let answer = self.apply_one(item).unwrap_or_else(Answer::Rejected);
+            let Some(answer) = self.apply_item(item) else { break };
             *(if matches!(answer, Answer::Rejected(_)) { &mut skipped } else { &mut changed }) += 1;
             items.push((item.clone(), answer));
         }
+        let applied = items.len();
+        let barred = step.barred.iter().filter(|before| **before <= applied).count();
+        skipped += barred as u64;
         self.items = items;
         let operation = &mut self.operations[place];
-        operation.touched.extend(step.items.iter().filter_map(|item| target(item).map(|(_, task)| task.key)));
+        operation.barred += barred;
+        let touched = step.items[..applied].iter().filter_map(|item| target(item).map(|(_, task)| task.key));
+        operation.touched.extend(touched);
         let progress = &mut operation.progress;
         progress.steps += 1;
         progress.changed += changed + step.counted;
@@ -163,7 +170,7 @@ impl Model {
         progress.processed += changed + skipped + step.counted;
         let room = SAMPLES_MAX - progress.samples.len();
         progress.samples.extend(step.samples.iter().take(room));
-        if step.last {
+        if step.last && applied == step.items.len() {
             progress.state = BulkState::Succeeded;
             let left = self.left(place);
             self.wrong = self.wrong.take().or(left);
@@ -174,6 +181,20 @@ impl Model {
             }
         }
         Ok(Answer::Done)
+    }
+
+    /// Returns `None` if the step ends before this item, because there is no room for its task.
+    fn apply_item(&mut self, item: &Call) -> Option<Answer> {
+        if let Call::Edit(edit) = item
+            && self.view(edit.task).is_none_or(|view| view.state != State::Delayed)
+        {
+            return Some(Answer::Rejected(Rejection::RecordChanged));
+        }
+        let waits = matches!(item, Call::Redrive(redrive) if redrive.readmits);
+        match self.apply_one(item) {
+            Err(Rejection::QueueFull | Rejection::TaskQuota | Rejection::ByteQuota) if waits => None,
+            result => Some(result.unwrap_or_else(Answer::Rejected)),
+        }
     }
 
     /// Checks that a step performs its operation's action, and only on matching tasks.
@@ -214,13 +235,23 @@ impl Model {
         let tenant = operation.begin.tenant;
         match (operation.begin.action, item) {
             _ if operation.begin.dry_run => false,
-            (BulkAction::Redrive { keep_attempts, delay, priority }, Call::Redrive(redrive)) => {
-                let own = self.tasks.get(&redrive.task.key).map_or(redrive.payload, |item| item.payload);
-                let ended = self.view(redrive.task).and_then(|view| view.ended_at);
+            (
+                BulkAction::Redrive { keep_attempts, delay, priority, clears_saved, readmits },
+                Call::Redrive(redrive),
+            ) => {
+                let mut meant = Redrive { tenant, keep_attempts, delay, priority, readmits, ..*redrive };
                 // If the task has changed since, the redrive has no effect.
-                let payload = if ended == Some(redrive.ended_at) { own } else { redrive.payload };
-                let Redrive { task, ended_at, .. } = *redrive;
-                *redrive == Redrive { tenant, task, ended_at, keep_attempts, delay, priority, payload }
+                if let Some(own) = self.view(redrive.task).filter(|view| view.ended_at == Some(redrive.ended_at)) {
+                    meant.payload = own.payload;
+                    if !own.options.values().saved.is_empty() {
+                        meant.clears_saved = clears_saved;
+                    }
+                }
+                *redrive == meant
+            }
+            (BulkAction::Redrive { delay, priority, clears_saved, readmits: true, .. }, Call::Edit(edit)) => {
+                let unchanged = Edit { payload: None, max_attempts: None, webhook: None, ..*edit };
+                *edit == Edit { tenant, priority, schedule: Some(ReadyAt::After(delay)), clears_saved, ..unchanged }
             }
             (BulkAction::PurgeDead, Call::Delete(delete)) => delete.tenant == tenant && delete.ended_at.is_some(),
             (BulkAction::Purge, Call::Delete(delete)) => delete.tenant == tenant && delete.ended_at.is_none(),
@@ -248,7 +279,10 @@ impl Model {
             let what = || format!("bulk operation {number:x} counted {counted} tasks, expected {least} to {most}");
             return (!right).then(|| ("I6", what(), None));
         }
-        let missed = steady().find(|key| !operation.touched.contains(key) && !asked_to_stop(*key))?;
+        let untouched = steady().filter(|key| !operation.touched.contains(key) && !asked_to_stop(*key));
+        let (in_batches, others): (Vec<u64>, Vec<u64>) =
+            untouched.partition(|key| self.tasks[key].options.values().part.is_some());
+        let missed = *others.first().or(in_batches.get(operation.barred))?;
         Some((
             "S13",
             format!("bulk operation {number:x} has ended without processing a matching task"),
@@ -317,6 +351,7 @@ impl Model {
 fn target(item: &Call) -> Option<(Option<u64>, Task)> {
     match item {
         Call::Redrive(redrive) => Some((Some(redrive.ended_at), redrive.task)),
+        Call::Edit(edit) => Some((None, edit.task)),
         Call::Delete(delete) => Some((delete.ended_at, delete.task)),
         Call::Cancel { task, .. } => Some((None, *task)),
         _ => None,

@@ -1,7 +1,7 @@
 //! The rare properties of tasks: expiry, retries of their own, and keys that are bound until the task has ended.
 
-use super::state::{Binding, Model, Stage};
-use crate::record::{Create, Digest, IdempotencyMode, OptionValues, Options, Policy};
+use super::state::{Binding, Model, Queue, Stage};
+use crate::record::{Create, Digest, IdempotencyMode, Name, OptionValues, Options, Policy, ReadyAt, Redrive, Rejection};
 
 /// What the task of a bound idempotency key means for a creation.
 pub(super) enum KeyMatch {
@@ -28,6 +28,35 @@ impl Model {
             }
             (Some(IdempotencyMode::Last), _) => KeyMatch::Replaced,
         }
+    }
+
+    /// Makes room for a redriven task and binds its unique key. It can replace only an older task that is not leased.
+    pub(super) fn bind_again(&mut self, redrive: &Redrive, queue: Queue, name: Name) -> Result<(), Rejection> {
+        let task = redrive.task.key;
+        let item = &self.tasks[&task];
+        let create = Create {
+            tenant: item.tenant,
+            command: item.command,
+            priority: item.priority,
+            payload: redrive.payload,
+            schedule: ReadyAt::Now,
+            webhook: item.webhook,
+            max_attempts: None,
+            key: Some(name),
+            session: None,
+            options: item.options.clone(),
+        };
+        let rival = self.bound.get(&(queue, name)).map(|binding| (binding.task, self.match_key(&create, binding)));
+        match rival {
+            None | Some((_, KeyMatch::Over)) => self.check_room(queue)?,
+            Some((first, KeyMatch::Replaced)) if first < task => {
+                self.check_growth(first, redrive.payload)?;
+                self.end_cancelled(first, Digest::of(b"REPLACED"));
+            }
+            Some((first, _)) => return Err(Rejection::KeyConflict { first: self.task(first) }),
+        }
+        self.bound.insert((queue, name), Binding { task, create, since: u64::MAX });
+        Ok(())
     }
 
     /// Frees the key of a task that has ended, if it was bound until then.

@@ -21,7 +21,8 @@ impl Model {
             return Err(Rejection::QueueHasSchedules);
         }
         let stats = self.stats(queue.0, queue.1);
-        if stats.ready.iter().sum::<u64>() + stats.delayed + stats.leased + stats.dead > 0 {
+        let has_held = self.held_tasks.iter().any(|held| held.queue() == queue);
+        if has_held || stats.ready.iter().sum::<u64>() + stats.delayed + stats.leased + stats.dead > 0 {
             return Err(Rejection::QueueHasTasks);
         }
         self.end_pause(queue);

@@ -2,9 +2,11 @@
 //! once or is reported as skipped.
 
 use super::state::bulk::Violation;
-use super::state::schedule::ScheduleState;
+use super::state::schedule::{ScheduleKey, ScheduleState};
 use super::state::{Model, Stage};
-use crate::record::{Answer, Create, ReadyAt, Rejection, ScheduleCall, ScheduleStep, Slots, Timetable};
+use crate::record::{
+    Answer, Create, Name, ReadyAt, Rejection, ScheduleCall, ScheduleStep, SetSchedule, Slots, Timetable,
+};
 
 impl Model {
     /// Returns the state of the schedules, ordered by tenant, queue and name.
@@ -24,25 +26,18 @@ impl Model {
         let now = self.schedule;
         let base = self.index * 65_536;
         match call {
-            ScheduleCall::Set { name, times, rest, create } => {
-                let key = (create.tenant, create.command, *name);
-                let new = ScheduleState {
-                    create: create.clone(),
-                    rest: *rest,
-                    times: *times,
-                    paused: false,
-                    version: base.max(1),
-                    done: now,
-                    next: None,
-                    ended: false,
-                    last: None,
-                };
-                let known = self.schedules.entry(key).or_insert_with(|| new.clone());
-                if (&known.create, known.times, known.rest) != (create, *times, *rest) {
-                    let ScheduleState { done, next, ended, .. } = *if known.times == *times { &*known } else { &new };
-                    let version = base.max(known.version + 1);
-                    *known =
-                        ScheduleState { paused: known.paused, version, done, next, ended, last: known.last, ..new };
+            ScheduleCall::Set(set) => self.set_schedule(set, None),
+            ScheduleCall::SetOwned { tenant, owner, takes_over, schedules } => {
+                let is_listed = |key: ScheduleKey| schedules.iter().any(|(_, set)| key_of(set) == key);
+                self.schedules.retain(|key, known| (key.0, known.owner) != (*tenant, Some(*owner)) || is_listed(*key));
+                for (digest, set) in schedules {
+                    let changes = self.schedules.get(&key_of(set)).is_none_or(|known| match known.owner {
+                        Some(other) if other != *owner => *takes_over,
+                        _ => known.declared != Some(*digest),
+                    });
+                    if changes {
+                        self.set_schedule(set, Some((*owner, *digest)));
+                    }
                 }
             }
             ScheduleCall::Pause { tenant, command, name, paused } => {
@@ -63,6 +58,35 @@ impl Model {
             ScheduleCall::Step(step) => return self.step_schedule(step),
         }
         Ok(Answer::Done)
+    }
+
+    /// `declaration`: an owner and a digest, of which at least one is new for the schedule.
+    fn set_schedule(&mut self, set: &SetSchedule, declaration: Option<(Name, u64)>) {
+        let (owner, declared) = declaration.unzip();
+        let mut new = ScheduleState {
+            create: set.create.clone(),
+            rest: set.rest,
+            times: set.times,
+            paused: false,
+            version: (self.index * 65_536).max(1),
+            done: self.schedule,
+            next: None,
+            ended: false,
+            last: None,
+            owner,
+            declared,
+        };
+        if let Some(known) = self.schedules.get(&key_of(set)) {
+            if owner.is_none() && (&known.create, known.times, known.rest) == (&set.create, set.times, set.rest) {
+                return;
+            }
+            if known.times == set.times {
+                (new.done, new.next, new.ended) = (known.done, known.next, known.ended);
+            }
+            (new.paused, new.last, new.owner) = (known.paused, known.last, owner.or(known.owner));
+            new.version = new.version.max(known.version + 1);
+        }
+        self.schedules.insert(key_of(set), new);
     }
 
     fn step_schedule(&mut self, step: &ScheduleStep) -> Result<Answer, Rejection> {
@@ -107,4 +131,8 @@ impl Model {
             || format!("the first slot that has not run is {first}, in {:?}, but the step is {step:?}", known.times);
         (!is_right).then(|| ("S21", what(), None))
     }
+}
+
+fn key_of(set: &SetSchedule) -> ScheduleKey {
+    (set.create.tenant, set.create.command, set.name)
 }

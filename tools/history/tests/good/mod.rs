@@ -225,7 +225,8 @@ impl World<'_> {
                     if self.chance(30) {
                         let payload = Digest::of(&(self.number + 1).to_le_bytes());
                         let max_attempts = 1 + self.rng.below(5) as u32;
-                        return (task.shard, Call::Amend(Amend { tenant, task, ended_at: 0, payload, max_attempts }));
+                        let amend = Amend { tenant, task, ended_at: 0, payload, max_attempts, clears_saved: false };
+                        return (task.shard, Call::Amend(amend));
                     }
                     // The client has read the task, and may replace the payload.
                     let own = self.shards[usize::from(task.shard)].model.view(task).map(|view| view.payload);
@@ -238,6 +239,8 @@ impl World<'_> {
                         keep_attempts: self.chance(40),
                         delay: self.rng.below(3) * 5,
                         priority: self.chance(20).then_some(8),
+                        clears_saved: false,
+                        readmits: false,
                     };
                     return (task.shard, Call::Redrive(redrive));
                 }
@@ -266,6 +269,7 @@ impl World<'_> {
                         payload: self.chance(30).then(|| Digest::of(&(self.number + 1).to_le_bytes())),
                         max_attempts: self.chance(20).then(|| self.rng.below(4) as u32),
                         webhook: self.chance(20).then(|| Digest::of(b"http://a/")),
+                        clears_saved: false,
                     };
                     return (task.shard, Call::Edit(edit));
                 }
@@ -339,7 +343,9 @@ impl World<'_> {
             0 => {
                 let keep_attempts = self.chance(50);
                 let delay = self.rng.below(3) * 5;
-                (BulkAction::Redrive { keep_attempts, delay, priority: None }, vec![State::Dead])
+                let action =
+                    BulkAction::Redrive { keep_attempts, delay, priority: None, clears_saved: false, readmits: false };
+                (action, vec![State::Dead])
             }
             1 => (BulkAction::PurgeDead, vec![State::Dead]),
             2 => (BulkAction::Purge, vec![State::Delayed, State::Ready]),
@@ -388,6 +394,7 @@ impl World<'_> {
                 after: progress.steps,
                 last,
                 items: if begin.dry_run { vec![] } else { met.iter().filter_map(|view| item(&begin, view)).collect() },
+                barred: Vec::new(),
                 counted: if begin.dry_run { met.len() as u64 } else { 0 },
                 samples: if begin.dry_run { met.iter().map(|view| view.task).collect() } else { vec![] },
             };
@@ -645,10 +652,12 @@ fn item(begin: &BulkStart, view: &View) -> Option<Call> {
     let tenant = begin.tenant;
     let task = view.task;
     Some(match begin.action {
-        BulkAction::Redrive { keep_attempts, delay, priority } => {
+        BulkAction::Redrive { keep_attempts, delay, priority, clears_saved, readmits } => {
             let ended_at = view.ended_at.unwrap_or_default();
             let payload = view.payload;
-            Call::Redrive(Redrive { tenant, task, ended_at, keep_attempts, delay, priority, payload })
+            let redrive =
+                Redrive { tenant, task, ended_at, keep_attempts, delay, priority, payload, clears_saved, readmits };
+            Call::Redrive(redrive)
         }
         BulkAction::PurgeDead | BulkAction::Purge => {
             Call::Delete(Delete { tenant, task, ended_at: view.ended_at, key: view.key })

@@ -9,6 +9,7 @@ use history::record::Call;
 use queue::bulk::steps::Plan;
 use queue::bulk::{BulkId, BulkKind, BulkState};
 use queue::op::{Amend, Edit, ReadyAt, Redrive, SetPolicy};
+use queue::options::TaskMetadata;
 use queue::queue_policy::{QueueLimits, QueuePolicy, Rate, TenantLimits};
 use queue::search::Filter;
 use queue::{Answer, Op, Outcome, Payload, Query, State, TaskView};
@@ -108,6 +109,7 @@ fn limits(rng: &mut SplitMix) -> QueuePolicy {
 
 /// Draws a bulk operation.
 fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
+    let is_checked = world.is_upgraded();
     let rng = &mut world.clients.rng;
     let (kind, _) = BulkKind::NAMES[rng.below(BulkKind::NAMES.len() as u64) as usize];
     let mut filter = Filter::of(&tenant.into());
@@ -118,6 +120,10 @@ fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
     let states = kind.states();
     let one = states[rng.below(states.len() as u64) as usize];
     filter.states = if rng.one_in(3) { [one].into() } else { states.iter().copied().collect() };
+    let readmits = is_checked && kind == BulkKind::DeadRedrive;
+    if readmits && !rng.one_in(3) {
+        filter.states.extend([State::Failed, State::Cancelled, State::Delayed]);
+    }
     filter.attempts = rng.one_in(4).then(|| rng.below(2)..=1 + rng.below(3));
     filter.priority = rng.one_in(4).then(|| rng.below(6)..=5 + rng.below(5));
     let plan = Plan {
@@ -130,8 +136,8 @@ fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
         force: rng.one_in(3),
         rate: 20 + rng.below(480),
         dry_run: rng.one_in(5),
-        clears_saved: false,
-        is_checked: false,
+        clears_saved: readmits && rng.one_in(3),
+        is_checked,
     };
     let mut id = BulkId::default();
     id[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
@@ -177,15 +183,19 @@ fn edit(world: &mut World, by: Requester) -> bool {
         max_attempts: rng.one_in(4).then(|| 1 + rng.below(4) as u32),
         webhook: rng.one_in(8).then_some("http://somewhere/"),
     };
-    world.submit(by, id.shard, &[Op::Edit(edit)], None, |_, _| ());
+    let op = if world.is_upgraded() && world.clients.rng.one_in(2) { Op::Rewrite(edit) } else { Op::Edit(edit) };
+    world.submit(by, id.shard, &[op], None, |_, _| ());
     true
 }
 
 /// Cancels a task, or redrives an ended one.
 pub(super) fn meddle(world: &mut World, by: Requester) -> bool {
-    let Some((tenant, id)) = world.clients.some_task() else { return false };
+    let is_asked = world.clients.to_redrive.is_some();
+    let Some((tenant, id)) = world.clients.to_redrive.take().or_else(|| world.clients.some_task()) else {
+        return false;
+    };
     let rng = &mut world.clients.rng;
-    if rng.one_in(2) {
+    if !is_asked && rng.one_in(2) {
         let reason = format!("n={}", by.number);
         let force = rng.one_in(3);
         if force {
@@ -207,6 +217,7 @@ pub(super) fn meddle(world: &mut World, by: Requester) -> bool {
 
 /// Redrives an ended task, sometimes with another payload, or changes a dead one first.
 fn redrive(world: &mut World, by: Requester, ended: &Arc<TaskView>) {
+    let is_upgraded = world.is_upgraded();
     let options = &world.options;
     let rng = &mut world.clients.rng;
     let mut view = ended.as_ref().clone();
@@ -218,6 +229,9 @@ fn redrive(world: &mut World, by: Requester, ended: &Arc<TaskView>) {
         view.max_attempts = 1 + rng.below(6) as u32;
     } else if amends || (options.operators > 0 && rng.one_in(3)) {
         view.payload = Payload::Resident(payload(by.number, 0, rng).into());
+    }
+    if is_upgraded && rng.one_in(3) {
+        TaskMetadata::forget_saved(&mut view.options);
     }
     let tenant = &*view.tenant;
     let record = &*queue::record::encoded(&view);
@@ -238,7 +252,8 @@ fn redrive(world: &mut World, by: Requester, ended: &Arc<TaskView>) {
     let keep_attempts = rng.one_in(3);
     let delay = Millis(if rng.one_in(2) { rng.below(1_000) } else { 0 });
     let priority = rng.one_in(3).then(|| rng.below(10) as u8);
-    let op = Op::Redrive(Redrive { tenant, task, ended_at, record, keep_attempts, delay, priority });
+    let request = Redrive { tenant, task, ended_at, record, keep_attempts, delay, priority };
+    let op = if is_upgraded { Op::Readmit(request) } else { Op::Redrive(request) };
     world.submit(by, shard, &[op], None, |world, outcomes| {
         world.reach_if(&[(matches!(outcomes.first(), Some(Outcome::Redriven(_))), "redriven")]);
     });

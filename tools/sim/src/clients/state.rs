@@ -58,6 +58,8 @@ pub(crate) struct Clients {
     pub(super) rng: SplitMix,
     /// Created tasks, with their tenants.
     pub(super) known: Vec<(String, TaskId)>,
+    /// A failed task of a batch that the next meddler redrives, whether or not the batch allows it.
+    pub to_redrive: Option<(String, TaskId)>,
     /// The last bulk operations.
     pub(super) bulk: VecDeque<(ShardId, BulkId)>,
     /// Number of answered requests.
@@ -99,6 +101,7 @@ impl Clients {
             list,
             rng,
             known: Vec::new(),
+            to_redrive: None,
             bulk: VecDeque::new(),
             finished: 0,
             overload_until: 0,

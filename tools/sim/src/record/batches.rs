@@ -1,7 +1,11 @@
 //! Translates batches.
 
 use history::record as judged;
-use queue::batches::{AddTasks, BatchLimit, BatchLimits, BatchOp, IfFailed, NewPart, Report, When};
+use queue::batches::{
+    AddTasks, BatchLimit, BatchLimits, BatchOp, ChildMatch, Held, Identity, IfFailed, NewPart, Recognition, Report,
+    Rerun, RoomLimit, When,
+};
+use queue::{Op, codec};
 
 use crate::record::names::Names;
 use crate::record::translate::Translate;
@@ -48,7 +52,56 @@ impl Translate<judged::AddTasks> for AddTasks<'_> {
             is_sealed: self.is_sealed,
             tasks: self.tasks.translate(names),
             parent: self.parent.map(|parent| (parent.batch.translate(names), parent.number)),
+            recognition: self.recognition.translate(names),
         }
+    }
+}
+
+impl Translate<judged::Identity> for Identity {
+    fn translate(&self, names: &mut Names) -> judged::Identity {
+        judged::Identity { key: self.key.translate(names), content: self.content }
+    }
+}
+
+impl Translate<judged::Recognition> for Recognition {
+    fn translate(&self, names: &mut Names) -> judged::Recognition {
+        let (batch, frame) = match self.batch {
+            None => (None, None),
+            Some(ChildMatch::Key(identity)) => (Some(identity), None),
+            Some(ChildMatch::Content { frame, whole }) => (Some(whole), Some(frame)),
+        };
+        judged::Recognition {
+            run: self.run,
+            attempt: self.attempt,
+            tasks: self.tasks.translate(names),
+            keeps_equals: self.keeps_equals,
+            batch: batch.translate(names),
+            frame: frame.translate(names),
+        }
+    }
+}
+
+impl Translate<judged::Held> for Held {
+    fn translate(&self, names: &mut Names) -> judged::Held {
+        let limit = match self.limit {
+            RoomLimit::Pending => judged::Rejection::QueueFull,
+            RoomLimit::Tasks => judged::Rejection::TaskQuota,
+            RoomLimit::Bytes => judged::Rejection::ByteQuota,
+        };
+        judged::Held { id: self.id.translate(names), number: self.number, limit, bytes: self.bytes.into() }
+    }
+}
+
+impl Translate<judged::Rerun> for Rerun<'_> {
+    fn translate(&self, names: &mut Names) -> judged::Rerun {
+        let mut definitions: Vec<(u32, judged::Create, u64)> = Vec::new();
+        for (number, task) in &self.definitions {
+            let mut bytes = Vec::new();
+            codec::encode(&Op::Create(task.clone()), &mut bytes);
+            definitions.push((*number, task.translate(names), bytes.len() as u64));
+        }
+        let from = self.from.map(|from| (from.number, from.run));
+        judged::Rerun { tenant: self.tenant.translate(names), id: self.id.translate(names), definitions, from }
     }
 }
 
@@ -59,6 +112,8 @@ impl Translate<judged::Report> for Report {
             number: self.number,
             task: self.task.translate(names),
             state: self.state.translate(names),
+            run: self.run,
+            tenant: self.tenant.translate(names),
         }
     }
 }
@@ -80,7 +135,15 @@ impl Translate<judged::BatchCall> for BatchOp<'_> {
                 updated_at: updated_at.0,
                 has_record: !record.is_empty(),
             },
-            other => panic!("no client of the simulator causes {other:?}"),
+            BatchOp::AdoptReruns => judged::BatchCall::AdoptReruns,
+            BatchOp::Held(held) => judged::BatchCall::Held(held.translate(names)),
+            BatchOp::Withdraw { id, number } => {
+                judged::BatchCall::Withdraw { id: id.translate(names), number: *number }
+            }
+            BatchOp::Rerun(rerun) => judged::BatchCall::Rerun(rerun.translate(names)),
+            BatchOp::Skip { tenant, id, number } => {
+                judged::BatchCall::Skip { tenant: tenant.translate(names), id: id.translate(names), number: *number }
+            }
         }
     }
 }

@@ -27,14 +27,21 @@ impl Translate<judged::BulkState> for BulkState {
 
 impl Translate<judged::BulkStart> for BulkStart<'_> {
     fn translate(&self, names: &mut Names) -> judged::BulkStart {
-        let Plan { kind, filter, keep_attempts, priority, delay, reason, force, .. } = names.plans[&self.id].clone();
+        let Plan { kind, filter, keep_attempts, priority, delay, reason, force, clears_saved, .. } =
+            names.plans[&self.id].clone();
         judged::BulkStart {
             tenant: self.tenant.translate(names),
             commands: self.commands.translate(names),
             dry_run: self.dry_run,
             operation: self.id.translate(names),
             action: match kind {
-                BulkKind::DeadRedrive => judged::BulkAction::Redrive { keep_attempts, delay: delay.0, priority },
+                BulkKind::DeadRedrive => judged::BulkAction::Redrive {
+                    keep_attempts,
+                    delay: delay.0,
+                    priority,
+                    clears_saved,
+                    readmits: self.is_checked,
+                },
                 BulkKind::DeadPurge => judged::BulkAction::PurgeDead,
                 BulkKind::QueuePurge => judged::BulkAction::Purge,
                 BulkKind::Cancel => judged::BulkAction::Cancel { reason: reason.as_str().translate(names), force },

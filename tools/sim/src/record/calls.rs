@@ -2,6 +2,7 @@
 
 use base::ShardId;
 use history::record::{self as judged, Call, Digest};
+use queue::bulk::BulkStep;
 use queue::op::{End, LeaseRef, RetryDelay};
 use queue::outbox::OutboxOp;
 use queue::queue_policy::Quota;
@@ -78,16 +79,21 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
         Op::Log { lease, offset, text } => {
             Call::Log { lease: lease.translate(names), offset: *offset, bytes: text.len() as u64 }
         }
-        Op::Redrive(redrive) => Call::Redrive(judged::Redrive {
-            tenant: redrive.tenant.translate(names),
-            task: redrive.task.translate(names),
-            ended_at: redrive.ended_at.translate(names),
-            keep_attempts: redrive.keep_attempts,
-            delay: redrive.delay.translate(names),
-            priority: redrive.priority,
-            payload: recorded(redrive.task, redrive.record).payload.translate(names),
-        }),
-        Op::Edit(edit) => Call::Edit(judged::Edit {
+        Op::Redrive(redrive) | Op::Readmit(redrive) => {
+            let view = recorded(redrive.task, redrive.record);
+            Call::Redrive(judged::Redrive {
+                tenant: redrive.tenant.translate(names),
+                task: redrive.task.translate(names),
+                ended_at: redrive.ended_at.translate(names),
+                keep_attempts: redrive.keep_attempts,
+                delay: redrive.delay.translate(names),
+                priority: redrive.priority,
+                payload: view.payload.translate(names),
+                clears_saved: lacks_saved(&view),
+                readmits: matches!(op, Op::Readmit(_)),
+            })
+        }
+        Op::Edit(edit) | Op::Rewrite(edit) => Call::Edit(judged::Edit {
             tenant: edit.tenant.translate(names),
             task: edit.task.translate(names),
             priority: edit.priority,
@@ -95,6 +101,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             payload: edit.payload.translate(names),
             max_attempts: edit.max_attempts,
             webhook: edit.webhook.translate(names),
+            clears_saved: matches!(op, Op::Rewrite(_)),
         }),
         Op::SetPolicy(set) => Call::SetPolicy {
             tenant: set.tenant.translate(names),
@@ -126,6 +133,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
                 ended_at: amend.ended_at.translate(names),
                 payload: view.payload.translate(names),
                 max_attempts: view.max_attempts,
+                clears_saved: lacks_saved(&view),
             })
         }
         Op::Delete(delete) => Call::Delete(judged::Delete {
@@ -140,15 +148,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             finished_at: discard.finished_at.translate(names),
             key: discard.key.translate(names),
         },
-        Op::BulkStep(step) => Call::BulkStep(Box::new(judged::BulkStep {
-            tenant: step.tenant.translate(names),
-            after: step.after,
-            counted: step.counted,
-            samples: step.samples.translate(names),
-            operation: step.id.translate(names),
-            last: step.is_last,
-            items: step.items.iter().map(|item| call(names, shard, &decode(item))).collect(),
-        })),
+        Op::BulkStep(step) => Call::BulkStep(Box::new(bulk_step(names, shard, step))),
         Op::BulkSetState { tenant, id, to, .. } => Call::BulkSetState {
             tenant: tenant.translate(names),
             operation: id.translate(names),
@@ -158,13 +158,37 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             from: delivery.from.translate(names),
             first: delivery.first,
             items: delivery.operations.iter().map(|item| call(names, shard, &decode(item))).collect(),
+            sizes: delivery.operations.iter().map(|item| item.len() as u64).collect(),
         },
         Op::Outbox(OutboxOp::Confirm { by, last }) => Call::Confirm { by: by.0, last: *last },
-        Op::Readmit(_) | Op::Rewrite(_) => panic!("the clients of the simulator redrive and edit as version 0.4 does"),
+        Op::Declare(_) => Call::Declare,
+        Op::SetOwned(owned) => Call::Schedule(Box::new(owned.translate(names))),
+        Op::ForgetSessions { idle_since, keep } => Call::ForgetSessions { idle_since: idle_since.0, keep: *keep },
         Op::Subscription(_) => panic!("no client of the simulator subscribes"),
-        Op::Declare(_) | Op::SetOwned(_) => panic!("no client of the simulator declares schedules"),
-        Op::ForgetSessions { .. } => panic!("the simulator has too few sessions to forget one"),
     }
+}
+
+fn bulk_step(names: &mut Names, shard: u16, step: &BulkStep<'_>) -> judged::BulkStep {
+    let mut translated = judged::BulkStep {
+        tenant: step.tenant.translate(names),
+        after: step.after,
+        counted: step.counted,
+        samples: step.samples.translate(names),
+        operation: step.id.translate(names),
+        last: step.is_last,
+        items: Vec::new(),
+        barred: Vec::new(),
+    };
+    for (place, item) in step.items.iter().enumerate() {
+        if step.notes.get(place).is_some_and(|note| note.is_barred) {
+            translated.barred.push(translated.items.len());
+        } else if item.is_empty() {
+            translated.counted += 1;
+        } else {
+            translated.items.push(call(names, shard, &decode(item)));
+        }
+    }
+    translated
 }
 
 fn end_attempt(names: &mut Names, lease: &LeaseRef<'_>, end: &End<'_>) -> Call {
@@ -197,6 +221,10 @@ fn decode(op: &[u8]) -> Op<'_> {
 fn recorded(task: TaskKey, record: &[u8]) -> TaskView {
     let id = TaskId { incarnation: 0, shard: ShardId(0), key: task };
     queue::record::decode(record, id).expect("encoded records can be decoded")
+}
+
+fn lacks_saved(task: &TaskView) -> bool {
+    task.options.as_ref().is_none_or(|options| options.saved.is_empty())
 }
 
 /// Translates an entry of a log.

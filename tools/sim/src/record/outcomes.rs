@@ -2,6 +2,7 @@
 
 use base::Position;
 use history::record::{self as judged, Call};
+use queue::batches::Addition;
 use queue::{Answer, Outcome, Rejection, TaskView};
 
 use crate::record::calls::read;
@@ -52,7 +53,11 @@ impl Translate<judged::Answer> for Outcome {
         match self {
             Outcome::Released => judged::Answer::Released,
             Outcome::Configured => judged::Answer::Configured,
-            Outcome::Done | Outcome::Added(_) => judged::Answer::Done,
+            Outcome::Done => judged::Answer::Done,
+            Outcome::Added(Addition::Done { id, has_discarded }) => {
+                judged::Answer::Added { id: id.translate(names), has_discarded: *has_discarded }
+            }
+            Outcome::Added(Addition::Dormant(id)) => judged::Answer::ChildDormant(id.translate(names)),
             Outcome::Extended { remaining, cancel_requested, .. } => {
                 judged::Answer::Extended { remaining: remaining.translate(names), cancel_requested: *cancel_requested }
             }

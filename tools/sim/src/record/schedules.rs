@@ -2,7 +2,7 @@
 
 use base::{Millis, ScheduleTime};
 use history::record as judged;
-use queue::schedules::{Every, Next, ScheduleOp, TaskSchedule, Timetable};
+use queue::schedules::{Every, Next, ScheduleOp, SetOwned, SetSchedule, TaskSchedule, Timetable};
 
 use crate::record::names::Names;
 use crate::record::translate::Translate;
@@ -28,15 +28,33 @@ impl Translate<judged::Timetable> for Timetable<Every> {
     }
 }
 
+impl Translate<judged::SetSchedule> for SetSchedule<'_> {
+    fn translate(&self, names: &mut Names) -> judged::SetSchedule {
+        judged::SetSchedule {
+            name: self.name.translate(names),
+            times: timetable(self.rule).translate(names),
+            rest: format!("{} {}", self.missed.name(), self.request).as_str().translate(names),
+            create: self.task.translate(names),
+        }
+    }
+}
+
+impl Translate<judged::ScheduleCall> for SetOwned<'_> {
+    fn translate(&self, names: &mut Names) -> judged::ScheduleCall {
+        let all = self.schedules.iter();
+        judged::ScheduleCall::SetOwned {
+            tenant: self.tenant.translate(names),
+            owner: self.owner.translate(names),
+            takes_over: self.takes_over,
+            schedules: all.map(|(digest, set)| (digest.translate(names), set.translate(names))).collect(),
+        }
+    }
+}
+
 impl Translate<judged::ScheduleCall> for ScheduleOp<'_> {
     fn translate(&self, names: &mut Names) -> judged::ScheduleCall {
         match self {
-            ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) => judged::ScheduleCall::Set {
-                name: set.name.translate(names),
-                times: timetable(set.rule).translate(names),
-                rest: format!("{} {}", set.missed.name(), set.request).as_str().translate(names),
-                create: set.task.translate(names),
-            },
+            ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) => judged::ScheduleCall::Set(set.translate(names)),
             ScheduleOp::Pause { of, is_paused } => judged::ScheduleCall::Pause {
                 tenant: of.tenant.translate(names),
                 command: of.command.translate(names),

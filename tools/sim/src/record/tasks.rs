@@ -176,6 +176,8 @@ impl Translate<judged::Options> for TaskMetadata {
             progress: self.progress.as_ref().map(|progress| progress.percent),
             unique: self.idempotency_mode.translate(names),
             part: self.batch.as_ref().and_then(|part| Some((batch_id(&part.id)?.translate(names), part.number))),
+            run: self.batch.as_ref().map_or(0, |part| part.run),
+            waits_for_room: self.batch.as_ref().is_some_and(|part| part.waits_for_room),
         })
     }
 }

@@ -1,19 +1,31 @@
-//! A batch, and the operations that shards send to each other for batches.
+//! A batch. Each question about it examines all its parts.
 
 use std::collections::BTreeMap;
 
-use crate::record::{Answer, Call, IfFailed, Name, NewPart, Rejection, Report, State, Task};
+use super::exchange::Message;
+use super::part::{Part, PartState, Recognised, Scope, Standing};
+use crate::record::{AddTasks, Name, Rejection, Report, State};
+
+/// Maximum number of adding tasks among whose children an ambiguous name is sought.
+const SCOPES_MAX: usize = 32;
 
 /// A batch.
 #[derive(Clone)]
 pub(crate) struct Batch {
+    pub(crate) id: u64,
     pub(crate) tenant: Name,
+    /// The rules of its current change, and the number of decisions in a step.
+    pub(crate) edition: Edition,
+    pub(crate) step: u64,
     pub(crate) sealed: bool,
     pub(crate) cancelled: bool,
     pub(crate) died: bool,
-    pub(crate) requests: Vec<u64>,
+    /// The digests of the requests that have taken effect, by their keys.
+    pub(crate) requests: BTreeMap<u64, u64>,
     pub(crate) parts: Vec<Part>,
     pub(crate) residence: Residence,
+    /// Orders the batches by the last time that they have entered memory.
+    pub(crate) arrival: u64,
     pub(crate) created_in: u64,
     pub(crate) updated_at: u64,
     /// Reports that wait until the dormant batch wakes.
@@ -22,17 +34,24 @@ pub(crate) struct Batch {
     pub(crate) parent: Option<(u64, u32)>,
     /// The number of batches that contain it.
     pub(crate) depth: u64,
+    /// The number of requests that have extended this child batch.
+    pub(crate) run: u32,
     /// Its last step has reached the limit.
     pub(crate) behind: bool,
     /// The next part that a cancellation must reach.
     pub(crate) cancelling: Option<usize>,
+    /// A request has cancelled it since the last report about a callback task.
+    pub(crate) waives_callbacks: bool,
+    /// What its current change sends.
+    pub(crate) messages: Vec<Message>,
 }
 
-/// What a change of a batch sends for the part with this number.
-#[derive(Clone, Copy)]
-pub(crate) enum Order {
-    Create(usize),
-    Cancel(usize),
+/// The version whose rules the batches of a shard follow.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(crate) enum Edition {
+    V0_3,
+    V0_4,
+    V0_5,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -42,100 +61,38 @@ pub(crate) enum Residence {
     Closed { until: u64 },
 }
 
+/// A closed batch that leaves memory page by page, the last one first.
 #[derive(Clone)]
-pub(crate) struct Part {
-    /// `None`: the part stands for the batch `child`.
-    pub(crate) new: Option<NewPart>,
-    pub(crate) child: Option<u64>,
-    pub(crate) on: Vec<(usize, IfFailed)>,
-    pub(crate) at: PartState,
-    /// The task, once its queue has reported it.
-    pub(crate) task: Option<Task>,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum PartState {
-    Waiting,
-    Started,
-    /// A live task, or a child batch that has not ended.
-    Live,
-    Ended(State),
-}
-
-/// Operations between shards.
-#[derive(Clone, Default)]
-pub(crate) struct Exchange {
-    /// All operations that were ever sent, by receiver and number, and all that were received, by sender and number.
-    pub(crate) sent: BTreeMap<(u16, u64), Call>,
-    pub(crate) received: BTreeMap<(u16, u64), Call>,
-    /// The last confirmed number by receiver.
-    pub(crate) confirmed: BTreeMap<u16, u64>,
-}
-
-pub(crate) fn last(exchange: &BTreeMap<(u16, u64), Call>, shard: u16) -> u64 {
-    exchange.range((shard, 0)..=(shard, u64::MAX)).next_back().map_or(0, |((_, number), _)| *number)
-}
-
-impl Exchange {
-    pub(crate) fn send(&mut self, to: u16, call: Call) {
-        self.sent.insert((to, last(&self.sent, to) + 1), call);
-    }
-
-    pub(crate) fn confirm(&mut self, by: u16, last: u64) -> Answer {
-        let confirmed = self.confirmed.entry(by).or_default();
-        *confirmed = last.max(*confirmed);
-        Answer::Done
-    }
-}
-
-impl Part {
-    fn when(&self) -> Option<u8> {
-        self.new.as_ref()?.when
-    }
-
-    pub(crate) fn counts(&self) -> bool {
-        self.when().is_none()
-    }
-
-    pub(crate) fn after_all(&self) -> Option<IfFailed> {
-        self.new.as_ref()?.after_all
-    }
-
-    pub(crate) fn runs(&self) -> bool {
-        matches!(self.at, PartState::Started | PartState::Live)
-    }
-
-    pub(crate) fn has_completed(&self) -> bool {
-        self.at == PartState::Ended(State::Completed)
-    }
-
-    fn has_failed(&self) -> bool {
-        matches!(self.at, PartState::Ended(_)) && !self.has_completed()
-    }
-
-    /// Whether it is a task that was created, or a child batch.
-    pub(crate) fn exists(&self) -> bool {
-        self.task.is_some() || self.child.is_some()
-    }
+pub(crate) struct Closing {
+    /// For each page, the child batches that then learn that their parent has closed.
+    pub(crate) pages: Vec<Vec<u64>>,
+    pub(crate) moved_at: u64,
 }
 
 impl Batch {
-    pub(crate) fn new(tenant: Name, created_in: u64) -> Batch {
+    pub(crate) fn new(request: &AddTasks, created_in: u64) -> Batch {
         Batch {
-            tenant,
+            id: request.id,
+            tenant: request.tenant,
+            edition: Edition::V0_3,
+            step: 0,
             sealed: false,
             cancelled: false,
             died: false,
-            requests: Vec::new(),
+            requests: BTreeMap::new(),
             parts: Vec::new(),
             residence: Residence::Resident,
+            arrival: 0,
             created_in,
             updated_at: 0,
             parked: Vec::new(),
             parent: None,
             depth: 0,
+            run: 0,
             behind: false,
             cancelling: None,
+            waives_callbacks: false,
+            messages: Vec::new(),
         }
     }
 
@@ -143,30 +100,40 @@ impl Batch {
         self.parts.iter().filter(|part| part.counts())
     }
 
+    /// Returns the parts for which a task waits that depends on all.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = &Part> {
+        self.counted().filter(|part| !self.follows_all(part))
+    }
+
+    pub(crate) fn follows_all(&self, part: &Part) -> bool {
+        part.after_all().is_some() || part.on.iter().any(|(on, _)| self.follows_all(&self.parts[*on]))
+    }
+
     pub(crate) fn tasks(&self) -> u64 {
-        self.counted().count() as u64
+        self.parts.iter().filter(|part| !part.is_callback()).count() as u64
     }
 
-    pub(crate) fn parts(&self) -> u64 {
-        self.parts.len() as u64
-    }
-
+    /// Returns the size of the definitions that it has.
     pub(crate) fn bytes(&self) -> u64 {
-        let waiting = self.parts.iter().filter(|part| part.at == PartState::Waiting);
-        waiting.flat_map(|part| &part.new).map(|new| new.bytes).sum()
+        let defined = self.parts.iter().filter(|part| part.waits() || part.is_kept);
+        defined.flat_map(|part| &part.new).map(|new| new.bytes).sum()
+    }
+
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.counted().map(|part| if let PartState::Held(bytes) = part.at { bytes } else { 0 }).sum()
     }
 
     pub(crate) fn has_waiting_task(&self) -> bool {
-        self.counted().any(|part| part.at == PartState::Waiting)
+        self.counted().any(Part::waits)
     }
 
     pub(crate) fn is_idle(&self) -> bool {
         !self.behind && self.parts.iter().all(|part| part.at != PartState::Started) && !self.counted().any(Part::runs)
     }
 
-    pub(crate) fn can_close(&self) -> bool {
-        let is_done = |part: &Part| part.has_completed() || !part.exists();
-        self.sealed && self.is_idle() && !self.has_waiting_task() && self.counted().all(is_done)
+    /// Whether it has succeeded or was cancelled.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.cancelled || self.ending() == Some(State::Completed)
     }
 
     /// Returns the state in which the batch has ended.
@@ -179,97 +146,77 @@ impl Batch {
         (self.sealed && !self.behind && !self.counted().any(Part::runs)).then_some(state)
     }
 
-    fn find(&self, name: Name) -> Option<usize> {
-        self.parts.iter().position(|part| part.new.as_ref().is_some_and(|new| new.name == Some(name)))
+    /// Whether the parts of this scope no longer count.
+    pub(crate) fn is_discarded(&self, scope: Scope) -> bool {
+        scope.is_some_and(|(number, run)| {
+            let adder = &self.parts[number];
+            adder.run != run || matches!(adder.standing, Standing::Outdated | Standing::Superseded)
+        })
     }
 
-    /// Adds new tasks. After an error, the caller drops the batch.
-    pub(crate) fn add(&mut self, tasks: &[NewPart]) -> Result<(), Rejection> {
-        for (place, new) in (0..).zip(tasks) {
-            let on = new.depends_on.iter().map(|(name, if_failed)| Some((self.find(*name)?, *if_failed)));
-            let on = on.collect::<Option<_>>().ok_or(Rejection::UnknownDependency { place })?;
-            if new.name.is_some_and(|name| self.find(name).is_some()) {
+    /// Returns whether the request has taken effect before.
+    pub(crate) fn knows(&self, request: &AddTasks) -> Result<bool, Rejection> {
+        match self.requests.get(&request.key) {
+            Some(body) if *body != request.body => Err(Rejection::BatchConflict),
+            known => Ok(known.is_some()),
+        }
+    }
+
+    /// Returns the part whose identity has this key, by its number.
+    pub(crate) fn recognise(&self, key: u64) -> Option<(usize, Recognised)> {
+        let mut all = self.parts.iter().enumerate().filter_map(|(number, part)| Some((number, part.recognised?)));
+        all.find(|(_, known)| known.identity.key == key)
+    }
+
+    /// Returns the only task with this name, or else the one in the innermost scope around `scope`.
+    fn find(&self, name: Name, scope: Scope) -> Option<usize> {
+        let all: Vec<usize> = named(&self.parts, name).collect();
+        if let [only] = all[..] {
+            return Some(only);
+        }
+        let around = |scope: &Scope| scope.map(|(adder, _)| self.parts[adder].scope);
+        let mut scopes = std::iter::successors(Some(scope), around).take(SCOPES_MAX + 1);
+        scopes.find_map(|scope| all.iter().copied().find(|number| self.parts[*number].scope == scope))
+    }
+
+    /// Returns the tasks of a request that the batch lacks.
+    pub(crate) fn new_parts(&self, request: &AddTasks, scope: Scope) -> Result<Vec<Part>, Rejection> {
+        let recognition = request.recognition.as_ref();
+        let keeps_equals = recognition.is_some_and(|all| all.keeps_equals);
+        // A child batch keeps the callback tasks of its first request.
+        let is_extension = recognition.is_some() && !self.requests.is_empty();
+        let mut parts: Vec<Part> = Vec::new();
+        for (place, new) in (0_u32..).zip(&request.tasks) {
+            let asked = recognition.and_then(|all| {
+                let identity = *all.tasks.get(place as usize)?;
+                Some(Recognised { identity, attempt: all.attempt, request: request.body })
+            });
+            let known = asked.and_then(|asked| self.recognise(asked.identity.key));
+            let is_repeat = asked.zip(known).is_some_and(|(asked, (_, known))| {
+                !keeps_equals || known.attempt != asked.attempt || known.request == asked.request
+            });
+            if is_repeat || (is_extension && new.when.is_some()) {
+                continue;
+            }
+            let in_request = |name: Name| named(&parts, name).next().map(|place| self.parts.len() + place);
+            let find = |name: Name| in_request(name).or_else(|| self.find(name, scope));
+            let on = new.depends_on.iter().map(|(name, if_failed)| Some((find(*name)?, *if_failed)));
+            let on = on.collect::<Option<Vec<_>>>().ok_or(Rejection::UnknownDependency { place })?;
+            let is_taken = |name: Name| named(&self.parts, name).any(|number| self.parts[number].scope == scope);
+            if new.name.is_some_and(|name| in_request(name).is_some() || is_taken(name)) {
                 return Err(Rejection::DuplicateName { place });
             }
-            self.parts.push(Part { new: Some(new.clone()), child: None, on, at: PartState::Waiting, task: None });
+            let recognised = asked.filter(|_| known.is_none());
+            parts.push(Part { new: Some(new.clone()), on, scope, recognised, ..Part::default() });
         }
-        Ok(())
+        Ok(parts)
     }
+}
 
-    fn follows_all(&self, part: &Part) -> bool {
-        part.after_all().is_some() || part.on.iter().any(|(on, _)| self.follows_all(&self.parts[*on]))
-    }
-
-    /// Returns the state that a waiting task must enter now.
-    fn verdict(&self, part: &Part) -> Option<PartState> {
-        let named = || part.on.iter().map(|(on, if_failed)| (&self.parts[*on], *if_failed));
-        let awaited = || self.counted().filter(|other| !self.follows_all(other));
-        let of_all = part.after_all().into_iter().flat_map(|if_failed| awaited().map(move |other| (other, if_failed)));
-        if named().chain(of_all).any(|(other, if_failed)| other.has_failed() && if_failed == IfFailed::Cancel) {
-            return Some(PartState::Ended(State::Cancelled));
-        }
-        let are_named_over = named()
-            .all(|(other, if_failed)| other.has_completed() || (other.has_failed() && if_failed == IfFailed::Run));
-        let are_all_over = match part.after_all() {
-            None => true,
-            Some(IfFailed::Run) => self.sealed && !awaited().any(Part::runs),
-            Some(_) => self.sealed && awaited().all(Part::has_completed),
-        };
-        (are_named_over && are_all_over).then_some(PartState::Started)
-    }
-
-    /// Starts or cancels a waiting task if it is due. Returns whether it was.
-    pub(crate) fn decide(&mut self, number: usize, orders: &mut Vec<Order>) -> bool {
-        let part = &self.parts[number];
-        let Some(at) = self.verdict(part).filter(|_| part.at == PartState::Waiting && part.counts()) else {
-            return false;
-        };
-        self.parts[number].at = at;
-        orders.extend((at == PartState::Started).then_some(Order::Create(number)));
-        true
-    }
-
-    /// Continues a cancellation, or decides on tasks, up to `most` times.
-    pub(crate) fn step(&mut self, most: u64, has_adopted: bool, orders: &mut Vec<Order>) {
-        self.behind = (0..most).all(|_| {
-            if let Some(number) = self.cancelling {
-                self.cancel_part(number, has_adopted, orders);
-                self.cancelling = Some(number + 1).filter(|next| *next < self.parts.len());
-                return true;
-            }
-            let mut numbers: Vec<usize> = (0..self.parts.len()).collect();
-            numbers.sort_by_key(|number| self.parts[*number].after_all().is_some());
-            numbers.into_iter().any(|number| self.decide(number, orders))
-        });
-    }
-
-    fn cancel_part(&mut self, number: usize, has_adopted: bool, orders: &mut Vec<Order>) {
-        let part = &mut self.parts[number];
-        match part.at {
-            _ if !part.counts() => {}
-            PartState::Waiting => part.at = PartState::Ended(State::Cancelled),
-            PartState::Live => orders.push(Order::Cancel(number)),
-            PartState::Ended(_) if has_adopted && part.has_failed() && part.exists() => {
-                orders.push(Order::Cancel(number))
-            }
-            PartState::Started | PartState::Ended(_) => {}
-        }
-    }
-
-    /// Starts the callback tasks that are due.
-    pub(crate) fn call_back(&mut self, has_adopted: bool, orders: &mut Vec<Order>) {
-        for number in 0..self.parts.len() {
-            let is_due = match self.parts[number].when() {
-                None => false,
-                Some(0) => self.ending().is_some(),
-                Some(1) if has_adopted => self.ending() == Some(State::Completed),
-                Some(1) => self.sealed && self.counted().all(Part::has_completed),
-                Some(_) => self.died,
-            };
-            if is_due && self.parts[number].at == PartState::Waiting {
-                self.parts[number].at = PartState::Started;
-                orders.push(Order::Create(number));
-            }
-        }
-    }
+/// Returns the places of the parts that have this name and are not superseded.
+fn named(parts: &[Part], name: Name) -> impl Iterator<Item = usize> {
+    (0..parts.len()).filter(move |place| {
+        let part = &parts[*place];
+        part.standing != Standing::Superseded && part.new.as_ref().is_some_and(|new| new.name == Some(name))
+    })
 }

@@ -17,6 +17,8 @@ pub(crate) struct Operation {
     pub(crate) steady: BTreeSet<u64>,
     /// Tasks that the operation has processed.
     pub(crate) touched: BTreeSet<u64>,
+    /// The number of tasks that it has skipped because of their batches. The log does not name them.
+    pub(crate) barred: usize,
 }
 
 /// A violation by a step: the property, a description, and the task.

@@ -2,16 +2,21 @@
 
 pub(crate) mod batch;
 pub(crate) mod bulk;
+pub(crate) mod exchange;
 pub(crate) mod limiter;
+pub(crate) mod part;
 pub(crate) mod schedule;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use self::batch::{Batch, Exchange};
+use self::batch::{Batch, Closing, Edition};
 use self::bulk::{Operation, Violation};
+use self::exchange::Exchange;
 use self::limiter::{Access, Limiter, RateUsage, Tenant};
 use self::schedule::{ScheduleKey, ScheduleState};
-use crate::record::{Answer, BatchLimits, Call, Create, Digest, Name, Options, Policy, Run, State, Totals};
+use crate::record::{
+    Answer, BatchLimits, Call, Create, Digest, Held, Name, OptionValues, Options, Policy, Run, State, Totals,
+};
 
 /// The queues of one shard.
 #[derive(Clone)]
@@ -44,6 +49,8 @@ pub struct Model {
     /// The live tasks with a key, and the task that has the turn of an ordering key.
     pub(crate) keyed: BTreeMap<Key, BTreeSet<u64>>,
     pub(crate) turns: BTreeMap<Key, u64>,
+    /// The delayed tasks from which a redriven one has taken the turn.
+    pub(crate) displaced: BTreeSet<u64>,
     /// The starts of each fairness key, where a rate limits them.
     pub(crate) starts: BTreeMap<Key, RateUsage>,
     pub(crate) bound: BTreeMap<(Queue, Name), Binding>,
@@ -75,8 +82,15 @@ pub struct Model {
     pub(crate) schedules: BTreeMap<ScheduleKey, ScheduleState>,
     pub(crate) batches: BTreeMap<u64, Batch>,
     pub(crate) batch_limits: BatchLimits,
-    /// Whether batches have left the rules of version 0.3.
-    pub(crate) has_adopted: bool,
+    pub(crate) edition: Edition,
+    /// How often a batch has entered memory.
+    pub(crate) arrivals: u64,
+    /// The closed batches that still have parts in memory, by [`Batch::arrival`].
+    pub(crate) closing: BTreeMap<u64, Closing>,
+    /// The tasks of batches that wait for room, in the order of their arrival.
+    pub(crate) held_tasks: Vec<HeldTask>,
+    /// The names of their tenants, in whose order these take turns.
+    pub(crate) tenant_texts: BTreeMap<Name, String>,
     /// The time from which no closed batch enters the latest slice.
     pub(crate) slice_of_batches: u64,
     /// By group of ids, the latest entry that created a batch that has closed since.
@@ -107,6 +121,26 @@ pub(crate) struct StoredTask {
     pub(crate) endings: u32,
     pub(crate) options: Options,
     pub(crate) stage: Stage,
+}
+
+impl StoredTask {
+    pub(crate) fn clear_saved(&mut self) {
+        self.options = Options::of(OptionValues { saved: Vec::new(), ..self.options.values() });
+    }
+}
+
+/// A task of a batch that waits for room.
+#[derive(Clone)]
+pub(crate) struct HeldTask {
+    pub(crate) create: Create,
+    /// The last report to its batch.
+    pub(crate) report: Held,
+}
+
+impl HeldTask {
+    pub(crate) fn queue(&self) -> Queue {
+        (self.create.tenant, self.create.command)
+    }
 }
 
 #[derive(Clone)]
@@ -148,6 +182,9 @@ pub(crate) struct Binding {
 #[derive(Clone, Default)]
 pub(crate) struct Session {
     pub(crate) floor: u64,
+    /// The key of its first task, and the entry of its last one.
+    pub(crate) first: u64,
+    pub(crate) used: u64,
     /// When it expires, on the lease clock.
     pub(crate) ends: u64,
     /// The task and the request of each sequence from the floor on.
@@ -229,6 +266,7 @@ impl Model {
             expiries: BTreeSet::new(),
             keyed: BTreeMap::new(),
             turns: BTreeMap::new(),
+            displaced: BTreeSet::new(),
             starts: BTreeMap::new(),
             bound: BTreeMap::new(),
             bindings: VecDeque::new(),
@@ -249,7 +287,11 @@ impl Model {
             schedules: BTreeMap::new(),
             batches: BTreeMap::new(),
             batch_limits: run.batch_limits,
-            has_adopted: false,
+            edition: Edition::V0_3,
+            arrivals: 0,
+            closing: BTreeMap::new(),
+            held_tasks: Vec::new(),
+            tenant_texts: BTreeMap::new(),
             slice_of_batches: 0,
             closed_creations: BTreeMap::new(),
             exchange: Exchange::default(),

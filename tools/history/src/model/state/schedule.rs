@@ -18,6 +18,9 @@ pub(crate) struct ScheduleState {
     pub(crate) ended: bool,
     /// The key of the task of the last run.
     pub(crate) last: Option<u64>,
+    pub(crate) owner: Option<Name>,
+    /// The digest of its owner's declaration, unless a request has changed it since.
+    pub(crate) declared: Option<u64>,
 }
 
 impl ScheduleState {

@@ -1,0 +1,190 @@
+//! The tasks and child batches that a running task adds, and which of them an earlier request has added.
+
+use super::state::Model;
+use super::state::batch::{Batch, Edition, Residence};
+use super::state::part::{Part, PartState, Recognised, Scope, Standing};
+use crate::record::{AddTasks, Answer, BatchLimit, Identity, Recognition, Rejection};
+
+/// Maximum number of child batches whose tasks are compared with those of a request.
+const COMPARED_MAX: usize = 4;
+
+/// A child batch that may be the one in a request.
+struct Candidate {
+    id: u64,
+    number: usize,
+    known: Recognised,
+    /// The same key, with the content and the attempt of the request.
+    asked: Recognised,
+}
+
+impl Model {
+    /// Applies the request of the running task `number` of the batch `id`.
+    pub(super) fn add_children(&mut self, request: &AddTasks, (id, number): (u64, u32)) -> Result<Answer, Rejection> {
+        self.resident(request.tenant, id)?.ok_or(Rejection::NoBatch)?;
+        if let Some(answer) = self.answer_repeat(request, id)? {
+            return Ok(answer);
+        }
+        let (batch, recognition) = (&self.batches[&id], request.recognition.as_ref());
+        let part = batch.parts.get(number as usize).ok_or(Rejection::NoBatch)?;
+        if batch.cancelled || part.is_callback() {
+            return Err(Rejection::BatchSealed);
+        }
+        if !part.runs() || part.child.is_some() || recognition.is_some_and(|all| all.run != part.run) {
+            return Err(Rejection::ParentEnded);
+        }
+        let scope = (self.edition == Edition::V0_5).then_some((number as usize, part.run));
+        if request.is_new {
+            return match recognition.and_then(|all| Some((all, self.find_child(request, all, batch)?))) {
+                Some((all, child)) => self.extend_child(request, all, id, &child),
+                None => self.add_child_batch(request, id, scope),
+            };
+        }
+        let has_discarded = recognition.is_some_and(|all| compare(batch, all).contains(&false));
+        if !batch.is_discarded(scope) {
+            let parts = batch.new_parts(request, scope)?;
+            self.check_batch_limits(batch, &parts)?;
+            self.change_batch(id, |batch| {
+                claim_tasks(batch, request);
+                batch.grow(request, parts);
+            });
+        }
+        Ok(added(request, has_discarded))
+    }
+
+    /// Answers a request that has taken effect as a whole.
+    fn answer_repeat(&mut self, request: &AddTasks, id: u64) -> Result<Option<Answer>, Rejection> {
+        let batch = &self.batches[&id];
+        let Some(all) = &request.recognition else { return Ok(batch.knows(request)?.then_some(Answer::Done)) };
+        let equal = candidates(batch, request).into_iter().find(|child| child.known.identity == child.asked.identity);
+        if let Some(child) = equal.filter(|_| all.frame.is_some()) {
+            self.change_batch(id, |batch| batch.parts[child.number].recognised = Some(child.asked));
+            return Ok(Some(Answer::Added { id: child.id, has_discarded: false }));
+        }
+        let Some(body) = batch.requests.get(&request.key).copied() else { return Ok(None) };
+        self.change_batch(id, |batch| claim_tasks(batch, request));
+        // Version 0.4 has recorded no digest.
+        Ok(Some(added(request, body != request.body && body != 0)))
+    }
+
+    /// Returns the child batch that has the key of a request, or that comes from another attempt and only lacks tasks.
+    fn find_child(&self, request: &AddTasks, all: &Recognition, parent: &Batch) -> Option<Candidate> {
+        let has_key = all.frame.is_none();
+        let is_contained = |batch: &Batch| {
+            let given = batch.parts.iter().filter(|part| part.recognised.is_some() && part.scope.is_none());
+            given.count() == compare(batch, all).into_iter().filter(|is_same| *is_same).count()
+        };
+        let is_free = |child: &Candidate| has_key || child.known.attempt != all.attempt;
+        candidates(parent, request).into_iter().filter(is_free).take(COMPARED_MAX).find(|child| {
+            has_key || self.is_dormant(child.id) || self.extensible(parent, child).is_some_and(is_contained)
+        })
+    }
+
+    fn is_dormant(&self, id: u64) -> bool {
+        self.batches.get(&id).is_some_and(|batch| batch.residence == Residence::Dormant)
+    }
+
+    fn extensible(&self, parent: &Batch, child: &Candidate) -> Option<&Batch> {
+        let counts = parent.parts[child.number].standing == Standing::Counted;
+        self.batches.get(&child.id).filter(|batch| counts && batch.residence == Residence::Resident && !batch.cancelled)
+    }
+
+    /// Adds the missing tasks to a child batch of the batch `id`.
+    fn extend_child(
+        &mut self,
+        request: &AddTasks,
+        all: &Recognition,
+        id: u64,
+        child: &Candidate,
+    ) -> Result<Answer, Rejection> {
+        if self.is_dormant(child.id) {
+            return Ok(Answer::ChildDormant(child.id));
+        }
+        let Some(batch) = self.extensible(&self.batches[&id], child) else {
+            return Ok(Answer::Added { id: child.id, has_discarded: true });
+        };
+        let identity = if all.frame.is_some() { child.asked.identity } else { child.known.identity };
+        let has_discarded = identity != child.asked.identity || compare(batch, all).contains(&false);
+        let parts = batch.new_parts(request, None)?;
+        if !parts.is_empty() {
+            self.check_batch_limits(batch, &parts)?;
+            self.change_batch(id, |parent| {
+                let part = &mut parent.parts[child.number];
+                part.recognised = Some(Recognised { identity, ..child.asked });
+                part.run += 1;
+                part.at = PartState::Live;
+                parent.revoke(child.number);
+                parent.proceed();
+            });
+            self.change_batch(child.id, |batch| {
+                batch.run += 1;
+                batch.outdate_finals(|_| true);
+                batch.grow(&AddTasks { is_sealed: false, ..request.clone() }, parts);
+            });
+        }
+        Ok(Answer::Added { id: child.id, has_discarded })
+    }
+
+    fn add_child_batch(&mut self, request: &AddTasks, id: u64, scope: Scope) -> Result<Answer, Rejection> {
+        if !matches!(self.resident(request.tenant, request.id), Ok(None)) {
+            return Err(Rejection::BatchConflict);
+        }
+        let parent = &self.batches[&id];
+        if parent.depth >= self.batch_limits.depth {
+            return Err(Rejection::BatchLimit(BatchLimit::Depth));
+        }
+        let place = (id, parent.parts.len() as u32);
+        let child = Batch { parent: Some(place), depth: parent.depth + 1, ..Batch::new(request, self.index) };
+        let is_discarded = parent.is_discarded(scope);
+        let parts = if is_discarded { Vec::new() } else { child.new_parts(request, None)? };
+        let recognised = anchors(request).into_iter().find(|asked| parent.recognise(asked.identity.key).is_none());
+        let part = Part { child: Some(request.id), at: PartState::Live, scope, recognised, ..Part::default() };
+        self.check_batch_limits(parent, std::slice::from_ref(&part))?;
+        self.check_batch_limits(&child, &parts)?;
+        self.enter_memory(child);
+        self.change_batch(id, |parent| {
+            parent.parts.push(part);
+            parent.requests.insert(request.key, request.body);
+            if is_discarded {
+                parent.proceed();
+            }
+        });
+        self.change_batch(request.id, |child| child.grow(request, parts));
+        Ok(added(request, false))
+    }
+}
+
+fn added(request: &AddTasks, has_discarded: bool) -> Answer {
+    if request.recognition.is_some() { Answer::Added { id: request.id, has_discarded } } else { Answer::Done }
+}
+
+/// Returns the identities that the child batch of a request can have. Without a key, each of its tasks gives it one.
+fn anchors(request: &AddTasks) -> Vec<Recognised> {
+    let Some(all) = &request.recognition else { return Vec::new() };
+    let Some(whole) = all.batch else { return Vec::new() };
+    let of_tasks = all.tasks.iter().filter_map(|task| Some(Identity { key: all.frame? ^ task.key, ..whole }));
+    let asked = |identity| Recognised { identity, attempt: all.attempt, request: request.body };
+    of_tasks.chain([whole]).map(asked).collect()
+}
+
+fn candidates(parent: &Batch, request: &AddTasks) -> Vec<Candidate> {
+    let candidate = |asked: Recognised| {
+        let (number, known) = parent.recognise(asked.identity.key)?;
+        Some(Candidate { id: parent.parts[number].child?, number, known, asked })
+    };
+    anchors(request).into_iter().filter_map(candidate).collect()
+}
+
+/// Returns for each task that the batch has already whether its content is the same.
+fn compare(batch: &Batch, all: &Recognition) -> Vec<bool> {
+    all.tasks.iter().filter_map(|task| Some(batch.recognise(task.key)?.1.identity == *task)).collect()
+}
+
+/// Records that this attempt has asked for the tasks of a request that earlier attempts have added.
+fn claim_tasks(batch: &mut Batch, request: &AddTasks) {
+    let Some(all) = request.recognition.as_ref().filter(|all| all.keeps_equals) else { return };
+    for known in batch.parts.iter_mut().filter_map(|part| part.recognised.as_mut()) {
+        if known.attempt != all.attempt && all.tasks.iter().any(|task| task.key == known.identity.key) {
+            (known.attempt, known.request) = (all.attempt, request.body);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! When a cluster proposes what version 0.5 does, and the operations of that version that need no client.
+//!
+//! A run without an upgrade draws no random number for any of this, so its seed keeps its meaning.
+
+use base::machine::StateMachine;
+use base::rng::mix_all;
+use base::{Index, ShardId};
+use queue::schedules::Declare;
+use queue::{Answer, Op, Query, QueueMachine, codec};
+
+use crate::world::World;
+
+/// Number of lists of schedules that an owner declares.
+const LISTS: u8 = 3;
+
+impl World {
+    pub(crate) fn is_upgraded(&self) -> bool {
+        (1..=self.time / 1_000).contains(&self.options.upgrade_ms)
+    }
+
+    /// Declares a list of schedules, or forgets producer sessions.
+    pub(crate) fn run_upgraded(&mut self, n: usize, shard: ShardId) {
+        if !self.is_upgraded() || self.healed.is_some() {
+            return;
+        }
+        let op = if self.rng.one_in(2) {
+            declaration(self.rng.below(LISTS.into()) as u8)
+        } else {
+            let applied = self.process(n).batch_duties(shard).applied;
+            let idle_since = Index(applied.0.saturating_sub(self.rng.below(50)));
+            Op::ForgetSessions { idle_since, keep: self.rng.below(3) }
+        };
+        self.propose_op(n, shard, &op);
+    }
+}
+
+fn declaration(list: u8) -> Op<'static> {
+    Op::Declare(Declare { tenant: "t0", owner: "o0", list: [list; 16] })
+}
+
+/// A hash of the list in effect, and of the numbers of sessions and batches. The statistics of queues show none.
+pub(crate) fn hash(machine: &QueueMachine) -> u64 {
+    let is_in_effect = |list: &u8| {
+        let mut bytes = Vec::new();
+        codec::encode(&declaration(*list), &mut bytes);
+        matches!(machine.query(&Query::Differs(bytes.into())).0, Answer::Differs(Ok(false)))
+    };
+    let mut parts = vec![u64::from((0..LISTS).find(is_in_effect).unwrap_or(LISTS))];
+    if let (Answer::Usage(usage), _) = machine.query(&Query::Usage) {
+        parts.extend([usage.sessions.count, usage.sessions.forgotten.unwrap_or(0)]);
+    }
+    if let (Answer::BatchDuties(duties), _) = machine.query(&Query::BatchDuties) {
+        parts.extend([u64::from(duties.is_current), duties.resident as u64, duties.not_ended as u64]);
+    }
+    mix_all(&parts)
+}
