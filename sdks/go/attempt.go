@@ -19,6 +19,7 @@ type running struct {
 	artifacts artifacts
 	saved     savedState
 	log       attemptLog
+	children  occurrences
 }
 
 type runningKey struct{}

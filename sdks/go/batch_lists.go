@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 )
 
 // A BatchFilter selects batches. A batch must match all fields that are set.
@@ -15,6 +17,8 @@ type BatchFilter struct {
 	Labels       map[string]string
 	// ParentID selects the child batches of a batch.
 	ParentID string
+	// Outermost leaves out child batches.
+	Outermost bool
 }
 
 // Batches lists batches, the newest first.
@@ -27,6 +31,9 @@ func (c *Client) Batches(ctx context.Context, filter BatchFilter, paging Paging)
 	}
 	for _, state := range filter.States {
 		parameters["state"] = append(parameters["state"], string(state))
+	}
+	if filter.Outermost {
+		parameters["outermost"] = []string{"true"}
 	}
 	if paging.Cursor == "" {
 		parameters = parameters.current()
@@ -49,8 +56,21 @@ type BatchMember struct {
 	TaskID       string `json:"taskId"`
 	ChildBatchID string `json:"childBatchId"`
 	// DependsOn contains the numbers of other members.
-	DependsOn    []int `json:"dependsOn"`
-	DependsOnAll bool  `json:"dependsOnAll"`
+	DependsOn    []int  `json:"dependsOn"`
+	DependsOnAll bool   `json:"dependsOnAll"`
+	Queue        string `json:"command"`
+	// Parent is the number of the task that has added it, or nil.
+	Parent *int `json:"parent"`
+	// HeldBy is the limit at which it waits for room, or empty.
+	HeldBy string `json:"heldBy"`
+	Error  string `json:"error"`
+	// Skipped reports whether the batch continues without the task. Its state is [Cancelled].
+	Skipped bool `json:"skipped"`
+	// Outdated reports whether its inputs have changed since its start.
+	Outdated   bool      `json:"outdated"`
+	Reruns     int       `json:"reruns"`
+	StartedAt  time.Time `json:"startedAt"`
+	FinishedAt time.Time `json:"finishedAt"`
 }
 
 // BatchTasks lists the tasks of a batch.
@@ -66,16 +86,25 @@ type BatchResult struct {
 	State        State  `json:"state"`
 	TaskID       string `json:"taskId"`
 	ChildBatchID string `json:"childBatchId"`
-	// Result is set for a completed task. A child batch has none.
+	// Result is set for a completed task, and with [ResultOptions.Children] for a child batch.
 	Result json.RawMessage `json:"result"`
 	// ResultOmitted reports whether the task has completed, but the server no longer keeps its result.
 	ResultOmitted bool `json:"resultOmitted"`
+	// NoResult reports whether it is a child batch that has succeeded without a final task.
+	NoResult bool   `json:"noResult"`
+	Error    string `json:"error"`
+	// Skipped reports whether the batch continues without the task. Its state is [Cancelled].
+	Skipped bool `json:"skipped"`
 }
 
 // DecodeResult parses the result as [Task.DecodeResult] does. It fails if the task has not completed or the result is
-// omitted.
+// missing. Without [ResultOptions.Children], it leaves target unchanged for a child batch.
 func (r *BatchResult) DecodeResult(target any) error {
 	switch {
+	case r.Skipped:
+		return fmt.Errorf("codeq: task number %d of the batch has no result: it was skipped", r.Number)
+	case r.NoResult:
+		return fmt.Errorf("codeq: the child batch %s has no result: it has no final task", r.ChildBatchID)
 	case r.State != Completed:
 		return fmt.Errorf("codeq: task number %d of the batch has no result: it is %s", r.Number, r.State)
 	case r.ResultOmitted:
@@ -92,5 +121,25 @@ func (c *Client) BatchResults(ctx context.Context, id string, paging Paging) (*P
 
 // AllBatchResults returns an iterator over all pages of [Client.BatchResults]. It ends after an error.
 func (c *Client) AllBatchResults(ctx context.Context, id string) func(yield func(BatchResult, error) bool) {
-	return allPages(func(paging Paging) (*Page[BatchResult], error) { return c.BatchResults(ctx, id, paging) })
+	return c.AllBatchResultsWith(ctx, id, ResultOptions{})
+}
+
+// ResultOptions extend the results of a batch.
+type ResultOptions struct {
+	// Children adds the results of child batches. Final adds the tasks with DependsOnAll and their dependents.
+	Children, Final bool
+}
+
+// AllBatchResultsWith is [Client.AllBatchResults] with options.
+func (c *Client) AllBatchResultsWith(ctx context.Context, id string, options ResultOptions) func(yield func(BatchResult, error) bool) {
+	var include []string
+	if options.Children {
+		include = append(include, "children")
+	}
+	if options.Final {
+		include = append(include, "final")
+	}
+	return allPages(func(paging Paging) (*Page[BatchResult], error) {
+		return list[BatchResult](ctx, c, batchPath(id, "/results"), "results", query{"include": {strings.Join(include, ",")}}, paging)
+	})
 }

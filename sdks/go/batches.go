@@ -37,13 +37,38 @@ type Batch struct {
 	Called    []BatchCallback `json:"called"`
 	CreatedAt time.Time       `json:"createdAt"`
 	Warnings  []Warning       `json:"warnings"`
+	// Callbacks contains all callback tasks.
+	Callbacks []BatchCallbackState `json:"callbacks"`
+	// HeldBy contains the queues in which its tasks wait for room.
+	HeldBy []BatchHold `json:"heldBy"`
+	// FinalTask is the number of the task whose result is that of the batch, or nil.
+	FinalTask  *int      `json:"finalTask"`
+	FinishedAt time.Time `json:"finishedAt"`
+}
+
+// A BatchHold counts the tasks of a batch that wait for room in a queue.
+type BatchHold struct {
+	Queue string `json:"command"`
+	// Limit is "maxPending", "maxTasks" or "maxBytes".
+	Limit string `json:"limit"`
+	Tasks int    `json:"tasks"`
+}
+
+// A BatchCallbackState is a callback task, whether it has started or not.
+type BatchCallbackState struct {
+	When  string `json:"when"`
+	Queue string `json:"command"`
+	// State is that of a [BatchMember].
+	State  State  `json:"state"`
+	TaskID string `json:"taskId"`
 }
 
 // BatchCounts are the numbers of tasks in a batch.
 type BatchCounts struct {
-	// Waiting tasks wait for others. Active ones are in their queues or with workers.
+	// Waiting tasks wait for others or for room. Active ones are in their queues or with workers.
 	Waiting, Active                    int
 	Completed, Failed, Dead, Cancelled int
+	Skipped                            int
 }
 
 // A BatchCallback is a callback task that a batch has started.
@@ -120,6 +145,29 @@ func (c *Client) CancelBatch(ctx context.Context, id string) (*Batch, error) {
 	return fetch[Batch](ctx, c, post(batchPath(id, "/cancel"), nil))
 }
 
+// A TaskInBatch selects a task by its name or, if that is empty, by its number.
+type TaskInBatch struct {
+	Name   string
+	Number int
+}
+
+func (t TaskInBatch) wire() map[string]any {
+	if t.Name != "" {
+		return map[string]any{"task": t.Name}
+	}
+	return map[string]any{"task": t.Number}
+}
+
+// RerunInBatch runs an ended task again, and then its dependents.
+func (c *Client) RerunInBatch(ctx context.Context, id string, task TaskInBatch) (*Batch, error) {
+	return fetch[Batch](ctx, c, post(batchPath(id, "/rerun"), task.wire()).once())
+}
+
+// SkipInBatch continues a batch without a task that waits or has not completed.
+func (c *Client) SkipInBatch(ctx context.Context, id string, task TaskInBatch) (*Batch, error) {
+	return fetch[Batch](ctx, c, post(batchPath(id, "/skip"), task.wire()))
+}
+
 // Batch returns a batch.
 func (c *Client) Batch(ctx context.Context, id string) (*Batch, error) {
 	return fetch[Batch](ctx, c, get(batchPath(id, "")))
@@ -138,18 +186,21 @@ type BatchRedrive struct {
 	RatePerSecond int
 	// DryRun only counts the tasks.
 	DryRun bool
+	// SavedState can clear the steps of the tasks.
+	SavedState SavedStateRule
 }
 
 // RedriveBatch starts an operation that returns the dead and failed tasks of a batch and its descendants to their
 // queues.
 func (c *Client) RedriveBatch(ctx context.Context, id string, options BatchRedrive) (*Operation, error) {
 	body := struct {
-		Attempts string  `json:"attempts,omitempty"`
-		Delay    float64 `json:"delaySeconds,omitempty"`
-		Priority *int    `json:"priority,omitempty"`
-		Rate     int     `json:"ratePerSecond,omitempty"`
-		DryRun   bool    `json:"dryRun,omitempty"`
-	}{Delay: seconds(options.Delay), Priority: options.Priority, Rate: options.RatePerSecond, DryRun: options.DryRun}
+		Attempts string         `json:"attempts,omitempty"`
+		Delay    float64        `json:"delaySeconds,omitempty"`
+		Priority *int           `json:"priority,omitempty"`
+		Rate     int            `json:"ratePerSecond,omitempty"`
+		DryRun   bool           `json:"dryRun,omitempty"`
+		Saved    SavedStateRule `json:"savedState,omitempty"`
+	}{Saved: options.SavedState, Delay: seconds(options.Delay), Priority: options.Priority, Rate: options.RatePerSecond, DryRun: options.DryRun}
 	if options.KeepAttempts {
 		body.Attempts = "keep"
 	}

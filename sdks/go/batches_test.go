@@ -51,7 +51,10 @@ func batchTasks[P any](queue string, payloads ...P) (tasks []codeq.BatchTask) {
 func runBatch(t *testing.T, client *codeq.Client, queue string, batch codeq.NewBatch, handlers ...codeq.WorkerOption) *codeq.Batch {
 	ended := make(chan struct{}, 1)
 	start(t, client, append(handlers, quiet, codeq.Consume(queue+"-end", func(context.Context, any) error {
-		ended <- struct{}{}
+		select {
+		case ended <- struct{}{}:
+		default: // A batch that continues ends again.
+		}
 		return nil
 	}))...)
 	batch.WhenEnded = &codeq.NewTask{Queue: queue + "-end"}
@@ -101,6 +104,57 @@ func TestRetryRepeatsNoChildAndNoStep(t *testing.T) {
 		results := collect(client.AllBatchResults(context.Background(), batch.ID))
 		expect(t, "last result", results[len(results)-1].ChildBatchID, first.ID)
 	})
+}
+
+func TestRetryAddsOnlyNewChildren(t *testing.T) {
+	client, queue := realServer(t)
+	leaf, leaves := queue+"-leaf", atomic.Int64{}
+	parent := func(ctx context.Context, _ any) error {
+		attempt, rows := codeq.CurrentTask(ctx).Attempt, []int{}
+		for row := 19 + attempt; row > 0; row-- {
+			rows = append(rows, row)
+		}
+		// The first row is also in the long list, and must run for both.
+		long := batchTasks(leaf, json.RawMessage("1.0"))
+		for range 4 + attempt {
+			long = append(long, batchTasks(leaf, strings.Repeat("x", 900_000))...)
+		}
+		keyed := []codeq.BatchTask{{Key: "time", Task: codeq.NewTask{Queue: leaf, Payload: -attempt}}}
+		for _, tasks := range [][]codeq.BatchTask{batchTasks(leaf, rows...), long, keyed} {
+			expect(t, "error", codeq.AddTasks(ctx, tasks), nil)
+		}
+		must(codeq.AddBatch(ctx, codeq.NewBatch{Tasks: batchTasks(leaf, rows...)}))
+		must(codeq.AddOrExtendBatch(ctx, "shifted", codeq.NewBatch{Tasks: batchTasks(leaf, attempt, attempt+1)}))
+		if attempt == 1 {
+			return errOnce
+		}
+		return nil
+	}
+	batch := runBatch(t, client, queue, codeq.NewBatch{Tasks: batchTasks(queue, 0)}, codeq.Consume(queue, parent),
+		codeq.Handle(leaf, func(context.Context, any) (int64, error) { return leaves.Add(1), nil }))
+	expect(t, "counts", batch.Counts, codeq.BatchCounts{Completed: 1 + 21 + 7 + 1 + 2})
+	expect(t, "leaves", leaves.Load(), 21+7+1+21+3)
+	for _, result := range collect(client.AllBatchResultsWith(context.Background(), batch.ID, codeq.ResultOptions{Children: true})) {
+		expect(t, "only the child batches lack a result", result.DecodeResult(new(any)) != nil, result.ChildBatchID != "")
+	}
+}
+
+func TestRerunsAndSkips(t *testing.T) {
+	client, queue := realServer(t)
+	ctx, task := context.Background(), codeq.NewTask{Queue: queue}
+	tasks := []codeq.BatchTask{{Task: task}, {Name: "last", DependsOnAll: true, Task: task}}
+	id := runBatch(t, client, queue, codeq.NewBatch{Tasks: tasks},
+		codeq.Consume(queue, func(context.Context, any) error { return codeq.Fail(errors.New("no paper")) })).ID
+	waiting := must(client.Tasks(ctx, codeq.Filter{BatchID: id, States: []codeq.State{codeq.Waiting}}, codeq.Paging{})).Items
+	expect(t, "waiting task", waiting[0].Waiting.Name, "last")
+	retry := codeq.Bulk{Filter: codeq.Filter{Queues: []string{queue}}, DryRun: true, SavedState: codeq.ClearSavedState}
+	expect(t, "tasks to retry", finished(client, must(client.RetryTasks(ctx, retry))).Processed, 1)
+	expect(t, "skipped", must(client.SkipInBatch(ctx, id, codeq.TaskInBatch{Name: "last"})).Counts.Skipped, 1)
+	results := collect(client.AllBatchResultsWith(ctx, id, codeq.ResultOptions{Final: true}))
+	expect(t, "error", results[0].Error, "no paper")
+	expect(t, "missing result", strings.HasSuffix(results[1].DecodeResult(new(any)).Error(), "it was skipped"), true)
+	must(client.RerunInBatch(ctx, id, codeq.TaskInBatch{Number: results[0].Number}))
+	expect(t, "reruns", must(client.BatchTasks(ctx, id, codeq.Paging{})).Items[0].Reruns, 1)
 }
 
 func TestRulesForFailedDependencies(t *testing.T) {

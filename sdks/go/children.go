@@ -5,30 +5,39 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"slices"
 )
 
-// A childrenRequest adds tasks or a batch. The server applies it once for each key, or without one for each content.
+// A childrenRequest adds tasks or a batch.
 type childrenRequest struct {
 	LeaseToken string            `json:"leaseToken"`
 	Key        string            `json:"key,omitempty"`
+	BatchKey   string            `json:"batchKey,omitempty"`
 	Tasks      []json.RawMessage `json:"tasks,omitempty"`
 	Batch      *wireBatch        `json:"batch,omitempty"`
 }
 
 func (r *running) addChildren(ctx context.Context, request childrenRequest) (*Batch, error) {
 	request.LeaseToken = r.task.LeaseToken
-	return fetch[Batch](ctx, r.client, post(taskPath(r.task.ID, "/children"), request))
+	batch, err := fetch[Batch](ctx, r.client, post(taskPath(r.task.ID, "/children"), request))
+	if err != nil {
+		return nil, err
+	}
+	for _, warning := range batch.Warnings {
+		if warning.Field == "key" || warning.Field == "tasks" {
+			r.log.worker.log.Warn("the server warns about the children of a task", "task", r.task.ID, "detail", warning.Detail)
+		}
+	}
+	return batch, nil
 }
 
 // AddTasks adds tasks to the batch of the handler to which ctx belongs, even if the batch is sealed. For a task without
 // a batch, it fails with [NotInBatch].
 //
-// The same tasks are added only once, however many calls and attempts of this task pass them. They must therefore not
-// contain the current time or random values; see [AddTasksWithKey]. More than 10,000 tasks or 4 MiB need several
-// requests, and must then also have the same order in each attempt.
+// A later attempt adds only the tasks that are new, by their content or [BatchTask.Key]. Equal calls have one effect.
 func AddTasks(ctx context.Context, tasks []BatchTask) error { return AddTasksWithKey(ctx, "", tasks) }
 
-// AddTasksWithKey is [AddTasks] for tasks that can differ between attempts. Only the first call of this task with a key
+// AddTasksWithKey is [AddTasks] with a key for the whole call. Only the first call of this task with a key
 // has an effect. The key has at most 120 bytes.
 func AddTasksWithKey(ctx context.Context, key string, tasks []BatchTask) error {
 	current, err := runningOf(ctx, "AddTasks")
@@ -40,14 +49,23 @@ func AddTasksWithKey(ctx context.Context, key string, tasks []BatchTask) error {
 		return fault
 	}
 	parts := partWriter{key: key}
+	var numbers []int
+	isLong := !isOnePart(texts)
 	if key == "" {
-		// Two parts can have the same content, so each one needs a key.
+		// Version 0.4 recognises a part only by its key, and has recorded it, so it must not change.
 		parts.key = digest(texts)
+		hasKeys := slices.ContainsFunc(tasks, func(task BatchTask) bool { return task.Key != "" })
+		numbers = current.children.number(texts, isLong || hasKeys)
 	}
 	parts.send = func(partKey string, part []json.RawMessage) error {
-		if key == "" && len(part) == len(texts) {
-			// The server recognises the tasks of a single request in any order.
+		if key == "" && !isLong {
 			partKey = ""
+		}
+		for place := 0; numbers != nil && place < len(part); place++ {
+			// One occurrence makes the server compare all tasks of a request that has a key.
+			if at := parts.sent + place; tasks[at].Key == "" && (numbers[at] > 0 || isLong && place == 0) {
+				part[place] = withOccurrence(part[place], numbers[at])
+			}
 		}
 		_, err := current.addChildren(ctx, childrenRequest{Key: partKey, Tasks: part})
 		return err
@@ -68,7 +86,13 @@ func digest(texts []json.RawMessage) string {
 
 // AddBatch creates a child batch, which counts as one task in the batch of the handler to which ctx belongs. It cannot
 // be open. As with [AddTasks], this task creates it only once: for each [NewBatch.Key], or else for each content.
+// Without a key, a later attempt that has all its tasks and more extends it.
 func AddBatch(ctx context.Context, batch NewBatch) (*Batch, error) {
+	return AddOrExtendBatch(ctx, "", batch)
+}
+
+// AddOrExtendBatch is [AddBatch] for a child batch that batchKey identifies. A later call adds the tasks that it lacks.
+func AddOrExtendBatch(ctx context.Context, batchKey string, batch NewBatch) (*Batch, error) {
 	current, err := runningOf(ctx, "AddBatch")
 	if err != nil {
 		return nil, err
@@ -80,11 +104,16 @@ func AddBatch(ctx context.Context, batch NewBatch) (*Batch, error) {
 	if fault != nil {
 		return nil, fault
 	}
-	return current.addChildren(ctx, childrenRequest{Key: batch.Key, Batch: wire})
+	return current.addChildren(ctx, childrenRequest{Key: batch.Key, BatchKey: batchKey, Batch: wire})
 }
 
 // BatchResults is [Client.AllBatchResults] for the batch of the handler to which ctx belongs.
 func BatchResults(ctx context.Context) func(yield func(BatchResult, error) bool) {
+	return BatchResultsWith(ctx, ResultOptions{})
+}
+
+// BatchResultsWith is [BatchResults] with options.
+func BatchResultsWith(ctx context.Context, options ResultOptions) func(yield func(BatchResult, error) bool) {
 	current, err := runningOf(ctx, "BatchResults")
 	if err == nil && current.task.BatchID == "" {
 		err = &Error{Code: NotInBatch, Message: "task " + current.task.ID + " belongs to no batch", Definite: true}
@@ -92,5 +121,5 @@ func BatchResults(ctx context.Context) func(yield func(BatchResult, error) bool)
 	if err != nil {
 		return func(yield func(BatchResult, error) bool) { yield(BatchResult{}, err) }
 	}
-	return current.client.AllBatchResults(ctx, current.task.BatchID)
+	return current.client.AllBatchResultsWith(ctx, current.task.BatchID, options)
 }

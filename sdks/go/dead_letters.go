@@ -17,7 +17,7 @@ func (c *Client) AllDeadLetters(ctx context.Context, filter Filter) func(yield f
 	return allPages(func(paging Paging) (*Page[*Task], error) { return c.DeadLetters(ctx, filter, paging) })
 }
 
-// A DeadLetterGroup is the dead letters of one queue that have similar errors.
+// A DeadLetterGroup is the dead letters of one queue that have the same error.
 type DeadLetterGroup struct {
 	Queue string `json:"command"`
 	Error string `json:"error"`
@@ -27,6 +27,20 @@ type DeadLetterGroup struct {
 	FirstAt     time.Time `json:"firstAt"`
 	LastAt      time.Time `json:"lastAt"`
 	SampleIDs   []string  `json:"sampleIds"`
+	// Title is the type and the message, with <*> where the messages differ.
+	Title string `json:"title"`
+	// Location is the application's innermost frame.
+	Location string `json:"location"`
+	// Variants has up to 10 messages, if they differ. OtherCount is the number of tasks with further ones.
+	Variants   []ErrorVariant `json:"variants"`
+	OtherCount int            `json:"otherCount"`
+}
+
+// An ErrorVariant is the tasks of a group that have the same message.
+type ErrorVariant struct {
+	Message     string `json:"message"`
+	Count       int    `json:"count"`
+	Fingerprint string `json:"fingerprint"`
 }
 
 // DeadLetterGroups are groups of dead letters, the largest first.
@@ -36,7 +50,7 @@ type DeadLetterGroups struct {
 	Partial bool `json:"partial"`
 }
 
-// DeadLetterGroups groups dead letters by queue and error.
+// DeadLetterGroups groups dead letters by queue and error, and with [Filter.States] also failed tasks.
 func (c *Client) DeadLetterGroups(ctx context.Context, filter Filter) (*DeadLetterGroups, error) {
 	if err := filter.check(); err != nil {
 		return nil, err
@@ -47,6 +61,11 @@ func (c *Client) DeadLetterGroups(ctx context.Context, filter Filter) (*DeadLett
 // Redrive returns a dead letter, or another ended task, to its queue with new attempts.
 func (c *Client) Redrive(ctx context.Context, id string) (*Task, error) {
 	return fetch[Task](ctx, c, post(taskPath(id, "/redrive"), nil).once())
+}
+
+// RedriveWith is [Client.Redrive] with a rule for the saved state.
+func (c *Client) RedriveWith(ctx context.Context, id string, saved SavedStateRule) (*Task, error) {
+	return fetch[Task](ctx, c, post(taskPath(id, "/redrive"), Changes{SavedState: saved}).once())
 }
 
 // RedriveDeadLetters starts an operation that returns dead letters to their queues.

@@ -100,7 +100,7 @@ func allPages[T any](read func(Paging) (*Page[T], error)) func(yield func(T, err
 // A Filter selects tasks. A task must match all fields that are set.
 type Filter struct {
 	Queues []string
-	// States does not apply to dead letters.
+	// States does not apply to dead letters, except to their groups.
 	States []State
 	IDs    []string
 	// ShortID is an id as the dashboard and the command line abbreviate it. It can match one task per shard.

@@ -46,6 +46,8 @@ type BatchTask struct {
 	IfFailedByName map[string]FailureRule
 	// Task cannot have an idempotency key.
 	Task NewTask
+	// Key identifies a task that a handler adds in all its attempts, in place of the content.
+	Key string
 }
 
 // A FailureRule is what happens to a task if one of its dependencies fails, is dead or is cancelled.
@@ -73,6 +75,7 @@ type wireBatchTask struct {
 	DependsOn    []any       `json:"dependsOn,omitempty"`
 	DependsOnAll bool        `json:"dependsOnAll,omitempty"`
 	IfFailed     FailureRule `json:"ifFailed,omitempty"`
+	Key          string      `json:"key,omitempty"`
 }
 
 type wireDependency struct {
@@ -108,7 +111,7 @@ func (t *BatchTask) encode() (json.RawMessage, *Error) {
 			return nil, invalid("IfFailedByName has a rule for %q, which is not in DependsOn", name)
 		}
 	}
-	wire := wireBatchTask{wireTask: task, Name: t.Name, DependsOnAll: t.DependsOnAll, IfFailed: t.IfFailed}
+	wire := wireBatchTask{wireTask: task, Name: t.Name, DependsOnAll: t.DependsOnAll, IfFailed: t.IfFailed, Key: t.Key}
 	for _, name := range t.DependsOn {
 		if rule := t.IfFailedByName[name]; rule != "" {
 			wire.DependsOn = append(wire.DependsOn, wireDependency{name, rule})
@@ -144,6 +147,15 @@ type partWriter struct {
 	bytes int
 	// parts and sent are the numbers of requests and tasks that a server has accepted.
 	parts, sent int
+}
+
+// isOnePart reports whether a partWriter sends the tasks in one request.
+func isOnePart(tasks []json.RawMessage) bool {
+	bytes := len(tasks) - 1
+	for _, task := range tasks {
+		bytes += len(task)
+	}
+	return len(tasks) == 1 || len(tasks) <= partTasks && bytes <= partBytes
 }
 
 func (w *partWriter) add(task json.RawMessage) error {

@@ -12,6 +12,8 @@ type Bulk struct {
 	DryRun bool
 	// RatePerSecond is the maximum number of tasks per second. 0 uses the default of the server.
 	RatePerSecond int
+	// SavedState can clear the steps of the tasks. Only a redrive and a retry accept it.
+	SavedState SavedStateRule
 }
 
 // An Operation is a change of many tasks.
@@ -27,6 +29,18 @@ type Operation struct {
 	Skipped   int       `json:"skipped"`
 	Error     string    `json:"error"`
 	Warnings  []Warning `json:"warnings"`
+	// SkippedBy counts the skipped tasks by reason, such as "uniqueKey".
+	SkippedBy map[string]int `json:"skippedBy"`
+	// InBatches is the number of changed tasks that belong to a batch.
+	InBatches int             `json:"inBatches"`
+	HeldBy    []OperationHold `json:"heldBy"`
+}
+
+// An OperationHold is a limit at which a redrive waits for room.
+type OperationHold struct {
+	Queue string `json:"command"`
+	// Limit is "maxPending", "maxTasks" or "maxBytes".
+	Limit string `json:"limit"`
 }
 
 func (c *Client) startOperation(ctx context.Context, path string, bulk Bulk, confirm string) (*Operation, error) {
@@ -34,11 +48,12 @@ func (c *Client) startOperation(ctx context.Context, path string, bulk Bulk, con
 		return nil, err
 	}
 	body := struct {
-		Filter  url.Values `json:"filter,omitempty"`
-		DryRun  bool       `json:"dryRun,omitempty"`
-		Rate    int        `json:"ratePerSecond,omitempty"`
-		Confirm string     `json:"confirm,omitempty"`
-	}{bulk.Filter.query().withoutEmpty(), bulk.DryRun, bulk.RatePerSecond, confirm}
+		Filter  url.Values     `json:"filter,omitempty"`
+		DryRun  bool           `json:"dryRun,omitempty"`
+		Rate    int            `json:"ratePerSecond,omitempty"`
+		Confirm string         `json:"confirm,omitempty"`
+		Saved   SavedStateRule `json:"savedState,omitempty"`
+	}{bulk.Filter.query().withoutEmpty(), bulk.DryRun, bulk.RatePerSecond, confirm, bulk.SavedState}
 	return fetch[Operation](ctx, c, post(path, body).once())
 }
 
@@ -47,6 +62,12 @@ func operationPath(id string) string { return "/v1/codeq/operations/" + url.Path
 // CancelTasks starts an operation that cancels tasks. The filter must not be empty.
 func (c *Client) CancelTasks(ctx context.Context, bulk Bulk) (*Operation, error) {
 	return c.startOperation(ctx, tasksPath+"/cancel", bulk, "")
+}
+
+// RetryTasks starts an operation that retries dead and failed tasks. [Filter.States] can also select cancelled tasks,
+// and delayed ones, which then run now.
+func (c *Client) RetryTasks(ctx context.Context, bulk Bulk) (*Operation, error) {
+	return c.startOperation(ctx, tasksPath+"/retry", bulk, "")
 }
 
 // Operation returns an operation with its progress.

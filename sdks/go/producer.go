@@ -105,12 +105,23 @@ func (c *Client) Cancel(ctx context.Context, id string, options ...CancelOption)
 
 // Changes are the changes of [Client.Edit]. Fields that are not set stay as they are.
 type Changes struct {
-	Payload     any        `json:"payload,omitempty"`
-	Priority    *int       `json:"priority,omitempty"`
-	MaxAttempts int        `json:"maxAttempts,omitempty"`
-	RunAt       *time.Time `json:"runAt,omitempty"`
-	Webhook     string     `json:"webhook,omitempty"`
+	Payload     any            `json:"payload,omitempty"`
+	Priority    *int           `json:"priority,omitempty"`
+	MaxAttempts int            `json:"maxAttempts,omitempty"`
+	RunAt       *time.Time     `json:"runAt,omitempty"`
+	Webhook     string         `json:"webhook,omitempty"`
+	SavedState  SavedStateRule `json:"savedState,omitempty"`
 }
+
+// A SavedStateRule is what an edit or a redrive does with the steps of a task. By default, only a changed payload
+// clears them.
+type SavedStateRule string
+
+// The rules for the saved state.
+const (
+	KeepSavedState  SavedStateRule = "keep"  // the next attempt receives it
+	ClearSavedState SavedStateRule = "clear" // all steps run again
+)
 
 // Edit changes a task that waits or is a dead letter.
 func (c *Client) Edit(ctx context.Context, id string, changes Changes) (*Task, error) {

@@ -19,6 +19,7 @@ const (
 	Failed    State = "FAILED"    // failed without a retry
 	Dead      State = "DEAD"      // a dead letter: all attempts failed
 	Cancelled State = "CANCELLED" // cancelled
+	Waiting   State = "WAITING"   // waits in its batch; listed only if a filter has this state
 )
 
 // HasEnded reports whether a task in this state has ended.
@@ -82,6 +83,10 @@ type Task struct {
 	AttemptTimeoutSeconds float64 `json:"attemptTimeoutSeconds,omitempty"`
 	// BatchID is the batch to which the task belongs, or whose callback it is.
 	BatchID string `json:"batchId,omitempty"`
+	// ParentTaskID is the task that has added this one to its batch.
+	ParentTaskID string `json:"parentTaskId,omitempty"`
+	// Waiting is set in the state [Waiting]. Then ID is a reference, which only [Client.Task] and [Client.Wait] accept.
+	Waiting *WaitingFor `json:"waiting,omitempty"`
 	// DependsOn contains the tasks of the batch for which this one has waited, with their results.
 	DependsOn []Dependency `json:"dependsOn,omitempty"`
 	// SavedState contains the values that earlier attempts have saved; see [Saved].
@@ -97,6 +102,17 @@ type Task struct {
 
 	LeaseToken string `json:"leaseToken"`
 	LeaseMs    int64  `json:"leaseMs"`
+}
+
+// WaitingFor is what a task waits for in its batch.
+type WaitingFor struct {
+	// Name is its own name in the batch.
+	Name string `json:"name"`
+	// Limit is "maxPending", "maxTasks" or "maxBytes" if it waits for room.
+	Limit string `json:"limit"`
+	// DependsOn contains the references of its dependencies.
+	DependsOn    []string `json:"dependsOn"`
+	DependsOnAll bool     `json:"dependsOnAll"`
 }
 
 // A Warning is a part of an accepted request that the server has changed or ignored.
@@ -115,8 +131,13 @@ type Dependency struct {
 	// TaskID is empty if the task was cancelled before it was created.
 	TaskID string          `json:"taskId"`
 	Result json.RawMessage `json:"result"`
-	// ResultOmitted reports whether the result is too large to be included. [Await] reads it.
-	ResultOmitted bool `json:"resultOmitted"`
+	// ResultOmitted reports whether the result is too large to be included. [BatchResults] reads it.
+	ResultOmitted bool   `json:"resultOmitted"`
+	Error         string `json:"error,omitempty"`
+	// Skipped reports whether the batch continues without the task. Its state is [Cancelled].
+	Skipped bool `json:"skipped,omitempty"`
+	// ChildBatchID is the child batch whose failure has started [NewBatch.WhenDied].
+	ChildBatchID string `json:"childBatchId,omitempty"`
 }
 
 // UnmarshalJSON sets the state of a completed task, which the server leaves out.
@@ -129,11 +150,14 @@ func (d *Dependency) UnmarshalJSON(text []byte) error {
 // DecodeResult parses the result as [Task.DecodeResult] does. It fails if the task has not completed or the result is
 // omitted.
 func (d *Dependency) DecodeResult(target any) error {
+	if d.Skipped {
+		return fmt.Errorf("codeq: the dependency %q has no result: it was skipped", d.Name)
+	}
 	if d.State.HasEnded() && d.State != Completed {
 		return fmt.Errorf("codeq: the dependency %q has no result: it is %s", d.Name, d.State)
 	}
 	if d.ResultOmitted {
-		return fmt.Errorf("codeq: the result of %q is too large to be included; read it from task %s", d.Name, d.TaskID)
+		return fmt.Errorf("codeq: the result of %q is too large to be included; read it from task %s or with BatchResults", d.Name, d.TaskID)
 	}
 	return decodeResult(d.TaskID, d.Result, target)
 }

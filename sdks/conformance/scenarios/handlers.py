@@ -35,6 +35,32 @@ def dependencies(run: Run) -> None:
 
 
 @scenario
+def kept_results(run: Run) -> None:
+    """Passes the result of a dependency to a handler after the retention of its task has ended."""
+    server, later = run.server, f"{run.queue}.later"
+    status, _ = request(server.url, "PUT", f"/v1/codeq/admin/topics/{run.queue}", {"retention": {"completedSeconds": 1}})
+    expect(status < 300, f"the policy has the status {status}")
+    tasks = [
+        {"name": "first", "command": run.queue, "payload": returns({"number": 1})},
+        {"command": later, "payload": DESCRIBE, "dependsOn": ["first"]},
+    ]
+    batch = server.post(
+        "/v1/codeq/batches", {"tasks": tasks, "callbacks": {"succeeded": {"command": f"{run.queue}.end", "payload": 0}}}
+    )
+    subject = run.subject()
+    work(subject, run.queue)
+    first = subject.event("started", "").task
+    until(lambda: request(server.url, "GET", f"/v1/codeq/tasks/{first}")[0] == 404, "the first task is deleted")
+    subject.ask("stop", graceMs=ENDLESS_MS)
+    work(subject, later)
+    seen = completed(subject, subject.event("started", "", count=2).task)
+    expect_equal(seen.get("dependsOn"), {"first": {"number": 1}}, "dependsOn")
+    route = f"/v1/codeq/batches/{batch['batchId']}"
+    until(lambda: server.get(route)["state"] == "SUCCEEDED", "the batch has succeeded")
+    expect_equal(server.get(f"{route}/results")["results"][0].get("result"), {"number": 1}, "the result for the callback")
+
+
+@scenario
 def trace(run: Run) -> None:
     """Passes the trace of the producer to the handler, and to no other one."""
     parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"

@@ -175,6 +175,9 @@ func (s *Server) findBatch(request *http.Request) (int, any) {
 }
 
 func (s *Server) batchResults(request *http.Request) (int, any) {
+	if request.URL.Query().Has("include") {
+		s.warn("ResultOptions")
+	}
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	found := s.batch(request.PathValue("id"))

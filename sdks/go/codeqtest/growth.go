@@ -131,9 +131,9 @@ func (s *Server) addToBatch(request *http.Request) (int, any) {
 }
 
 type children struct {
-	LeaseToken, Key string
-	Tasks           []json.RawMessage
-	Batch           *newBatch
+	LeaseToken, Key, BatchKey string
+	Tasks                     []json.RawMessage
+	Batch                     *newBatch
 }
 
 // identity returns a text that is the same for requests with the same key, or with the same content in any order.
@@ -149,7 +149,7 @@ func (c children) identity() string {
 	tasks := slices.Clone(c.Tasks)
 	slices.SortFunc(tasks, slices.Compare)
 	// All values were parsed from JSON.
-	text, _ := json.Marshal([]any{c.Batch != nil, rest, tasks})
+	text, _ := json.Marshal([]any{c.Batch != nil, c.BatchKey, rest, tasks})
 	return string(text)
 }
 
@@ -167,6 +167,9 @@ func (s *Server) addChildren(request *http.Request) (int, any) {
 		return refuse(409, "batch_sealed", "a callback task cannot add to its batch")
 	}
 	return s.once(parent.ID+" "+body.identity(), func() (*batch, int, any) {
+		if parent.Attempts > 1 {
+			s.warn("the recognition of single children in a retry")
+		}
 		if body.Batch == nil {
 			status, refusal := parent.batch.add(body.Tasks)
 			return parent.batch, status, refusal

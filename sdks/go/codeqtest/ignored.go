@@ -14,7 +14,7 @@ var (
 	// honoured contains the members of requests that the server in memory applies. It warns of all others.
 	honoured = strings.Fields(`
 		command payload priority maxAttempts idempotencyKey idempotencyMode labels attemptTimeoutSeconds
-		name dependsOn dependsOnAll ifFailed open seal key reason force
+		name dependsOn dependsOnAll ifFailed open seal key occurrence reason force
 		commands count instance leaseSeconds waitSeconds order
 		taskId leaseToken extendSeconds progress progressText state text offset
 		status result error errorType errorStack retryable`)
@@ -45,6 +45,9 @@ func (s *Server) warnOfMembers(value any) {
 	switch value := value.(type) {
 	case []any:
 		for _, element := range value {
+			if task, _ := element.(object); task["key"] != nil {
+				s.warn("the key of a child")
+			}
 			s.warnOfMembers(element)
 		}
 	case object:

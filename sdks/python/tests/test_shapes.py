@@ -26,15 +26,12 @@ SCHEMAS = {
 """The records whose schema has another name."""
 OMITTED = {
     "AttemptLog": "position",
-    "Batch": "callbacks finalTask finishedAt heldBy updatedAt",
-    "BatchCounts": "skipped",
-    "BatchMember": "command error finishedAt heldBy outdated parent payload payloadOmitted reruns skipped startedAt",
-    "BatchResult": "error noResult skipped",
-    "Dependency": "childBatchId error skipped",
-    "DeadGroup": "errorSummary location otherCount tenantId title variants",
+    "Batch": "updatedAt",
+    "BatchMember": "payload payloadOmitted",
+    "DeadGroup": "errorSummary tenantId",
     "Delivery": "webhookId",
     "HistoryEntry": "delayMs leaseMs position",
-    "Operation": "heldBy inBatches request skippedBy startedBy updatedAt",
+    "Operation": "request startedBy updatedAt",
     "Queue": "claimedTotal inPerSecond nextDueAt outPerSecond pausedBy readyAges readyAgesEstimated readyByPriority series shard "
     "tenantId updatedAt waiters",
     "Run": "local",

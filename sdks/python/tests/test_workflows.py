@@ -18,18 +18,22 @@ from harness import Run, until
 
 from codeq import (
     Batch,
+    BatchResult,
     Codeq,
     Creation,
+    Dependency,
     DependsOn,
     Fail,
     Limits,
     Middleware,
+    MissingResult,
     NewTask,
     Policy,
     Refused,
     Retry,
     TaskFailed,
     TenantLimits,
+    Waiting,
     current_job,
     parts,
 )
@@ -147,6 +151,90 @@ def test_a_coroutine_resumes_and_adds_a_long_list(app: Codeq, finish: Finish, mo
 
     batch = finish(app.batches.create([root.prepare(), total.prepare().after_all()]))
     assert (batch.counts.completed, fetched, results(app, batch)[1]) == (11, [1], {"value": 38})
+
+
+@pytest.mark.parametrize("is_stamped", [False, True])
+def test_a_retry_adds_only_new_children(
+    app: Codeq, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, is_stamped: bool
+) -> None:
+    monkeypatch.setattr(parts, "TASKS_MAX", 8)
+    seen: list[str] = []
+
+    class Stamp(Middleware):
+        @contextmanager
+        def around_create(self, creation: Creation) -> Iterator[None]:
+            for task in creation.tasks:
+                task.options["labels"] = {"attempt": str(current_job().attempt)}
+            yield
+
+    @app.task("python.new.leaf")
+    def leaf(kind: str, value: object = None) -> None:
+        seen.append(kind)
+
+    @app.task("python.new.root")
+    def root() -> None:
+        job = current_job()
+        rows = range(19 + job.attempt, 0, -1)
+        job.add_tasks(leaf.prepare("row", row) for row in rows)
+        job.add_tasks(leaf.prepare("equal") for _ in rows)
+        job.add_tasks([leaf.prepare("notation", {"a": 1, "b": 2})])
+        job.add_tasks([leaf.prepare("notation", {"b": 2, "a": 1.0})])
+        job.add_tasks(leaf.prepare("keyed", job.attempt).keyed(str(row)) for row in rows)
+        job.add_batch([leaf.prepare("child", row) for row in rows], batch_key="rows" if is_stamped else None)
+        job.add_batch([leaf.prepare("shifted", job.attempt + row) for row in (0, 1)], batch_key="shifted")
+        if job.attempt == 1:
+            raise Retry("once more", after=0)
+
+    batch = app.batches.create([root.prepare()])
+    if is_stamped:
+        app.use(Stamp())
+    assert work_off(app, batch).state == "SUCCEEDED"
+    assert Counter(seen) == {"row": 21, "equal": 21, "notation": 2, "keyed": 21, "child": 21, "shifted": 3}
+    assert "the children of task" in caplog.text
+
+
+def test_the_test_mode_warns_that_it_recognises_only_calls(caplog: pytest.LogCaptureFixture) -> None:
+    app = Codeq()
+    root = app.task("root")(lambda: current_job().add_tasks([NewTask("leaf", 1).keyed("a")]))
+    with app.testing() as server:
+        batch = app.batches.create([root.prepare()])
+        server.run()
+        list(app.batches.results(batch.id, children=True))
+    assert "only equal calls" in caplog.text
+    assert "children and final" in caplog.text
+
+
+def test_a_batch_is_repaired_and_names_its_missing_results(app: Codeq) -> None:
+    @app.task("python.repair")
+    def act(what: str) -> str:
+        job = current_job()
+        if what == "fail":
+            job.save("runs", job.saved("runs", 0) + 1)
+            raise Fail(f"run {job.saved('runs')}")
+        if what == "nest":
+            job.add_batch([act.prepare("inner").after_all()])
+            job.add_batch([act.prepare("plain")])
+        return what
+
+    tasks = [act.prepare("fail").named("bad"), act.prepare("nest"), act.prepare("last").after_all()]
+    batch = work_off(app, app.batches.create(tasks))
+    [waiting] = app.find(batch_id=batch.id, state="WAITING")
+    assert waiting.waiting == Waiting(depends_on_all=True)
+    assert app.batches.rerun(batch.id, 0).state == "RUNNING"
+    work_off(app, batch)
+    app.retry_many(batch_id=batch.id, queue="python.repair", state="FAILED", saved_state="clear")
+    until(lambda: app.batches.get(batch.id).state == "RUNNING", "the task is retried")
+    bad = next(iter(app.batches.tasks(work_off(app, batch).id)))
+    assert (bad.error, bad.reruns, bad.queue) == ("run 1", 1, "python.repair")
+    assert work_off(app, app.batches.skip(batch.id, "bad")).counts.skipped == 1
+    skipped, _, last, inner, plain = app.batches.results(batch.id, children=True, final=True)
+    assert (last.value, inner.value) == ("last", "inner")
+    omitted = BatchResult(number=0, state="COMPLETED", result_omitted=True)
+    for missing in (skipped, plain, omitted, Dependency("a", "", result_omitted=True), Dependency("a", "", skipped=True)):
+        with pytest.raises(MissingResult):
+            _ = missing.value
+        with pytest.raises(MissingResult):
+            act.value_of(missing.result)
 
 
 def test_each_dependency_says_what_a_failure_means(app: Codeq, finish: Finish) -> None:

@@ -61,9 +61,9 @@ const SILENT_MS = 1_000;
 const ANSWER_MIN_MS = 1_000;
 /**
  * Fields whose warnings say nothing about the user's input. The end of each limited attempt shortens an extension, and
- * an older server does not know the details of errors.
+ * an older server does not know the details of errors or the occurrences of children.
  */
-const OWN_FIELD = /(^|\.)(extendSeconds|errorType|errorStack)$/;
+const OWN_FIELD = /(^|\.)(extendSeconds|errorType|errorStack|occurrence)$/;
 
 /** Prepares an idempotent POST request. The server forwards it to the leader instead of redirecting the client. */
 export function post(path: string, body: string, options: PostOptions = {}): Call {

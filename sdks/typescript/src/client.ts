@@ -32,6 +32,7 @@ import {
   type TaskChanges,
   taskPath,
   type TaskRecord,
+  type WaitingTask,
 } from "./task.js";
 import { type Token, tokenOf } from "./token.js";
 import { type Warning, warnOnce } from "./warnings.js";
@@ -181,6 +182,12 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     for await (const record of records) yield new Task(this, record);
   }
 
+  /** Yields the tasks that wait in their batches, for other tasks or for room. `list` has only those that have started. */
+  async *listWaiting(filter: Omit<TaskFilter, "state"> = {}, options: ListOptions = {}): AsyncGenerator<WaitingTask, void> {
+    const query = { ...filterQuery(filter), state: "WAITING", include: "payload" };
+    yield* this.#routes.pages<WaitingTask>(pathOf("tasks"), "tasks", query, { ...options, firstQuery: CURRENT });
+  }
+
   /** Yields the changes of the task `id`, the oldest first. */
   history(id: string): AsyncGenerator<HistoryEntry, void> {
     return this.#routes.pages(`${taskPath(id)}/history`, "entries");
@@ -197,14 +204,21 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   }
 
   /** Changes a task that waits or is dead. */
-  async edit(id: string, { payload, ...changes }: TaskChanges): Promise<Task> {
-    return new Task(this, await this.#routes.set("PATCH", taskPath(id), this.#changeJson(taskFields(changes), payload)));
+  async edit(id: string, { payload, savedState, ...changes }: TaskChanges): Promise<Task> {
+    const body = this.#changeJson({ ...taskFields(changes), savedState }, payload);
+    return new Task(this, await this.#routes.set("PATCH", taskPath(id), body));
   }
 
   /** Returns an ended task to its queue. */
   async redrive(id: string, { payload, delayMs, ...options }: RedriveOptions & { payload?: unknown } = {}): Promise<Task> {
     const body = this.#changeJson({ ...options, delaySeconds: seconds("delayMs", delayMs, 0) }, payload);
     return new Task(this, await this.#routes.act(`${taskPath(id)}/redrive`, body));
+  }
+
+  /** Starts an operation that retries dead and failed tasks. `state` can also select cancelled ones, and delayed ones to run now. */
+  async retryMany(filter: TaskFilter, { delayMs, ...options }: RedriveOptions & OperationOptions = {}): Promise<Operation> {
+    const delaySeconds = seconds("delayMs", delayMs, 0);
+    return this.#routes.act(pathOf("tasks", "retry"), { ...options, delaySeconds, filter: filterQuery(filter) });
   }
 
   /** Cancels the task `id` and returns its new state: `CANCELLED`, or `LEASED` while its worker is asked to stop. */

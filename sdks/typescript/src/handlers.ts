@@ -1,5 +1,5 @@
 /** The types of handlers. The types of payloads and results follow from them. */
-import type { Batch, BatchOptions, BatchResult, BatchTask, BatchTasks } from "./api/batches.js";
+import type { Batch, BatchOptions, BatchResult, BatchResultOptions, BatchTask, BatchTasks } from "./api/batches.js";
 import type { Interruption } from "./errors.js";
 import { type IsList, type Json, stringify } from "./json.js";
 import type { Dependency, Trace } from "./task.js";
@@ -58,21 +58,24 @@ export interface JobCalls {
   readonly step: <Value>(name: string, run: () => Value) => Promise<Saved<Awaited<Value>>>;
   /**
    * Adds tasks to the batch of this task, even if it is sealed. A long list is read and sent part by part. Equal calls have
-   * one effect for each task, also across its attempts. `H` is the type of the handlers.
+   * one effect, and a later attempt adds only the tasks that are new. `H` is the type of the handlers.
    */
   readonly addTasks: <H = Handlers>(tasks: BatchTasks<H>, options?: ChildOptions) => Promise<void>;
   /** Creates a sealed batch of up to 10,000 tasks, which counts as one task in this batch. Equal calls have one effect. */
   readonly addBatch: <H = Handlers>(tasks: readonly BatchTask<H>[], options?: ChildBatchOptions<H>) => Promise<Batch>;
   /** Yields the ended tasks of the batch of this task, like `batches.results`. */
-  readonly batchResults: <Result = unknown>() => AsyncGenerator<BatchResult<Result>, void>;
+  readonly batchResults: <Result = unknown>(options?: BatchResultOptions) => AsyncGenerator<BatchResult<Result>, void>;
 }
 
 export interface ChildOptions {
-  /** For tasks that can differ between attempts: of a task's calls with the same key, the first one counts. */
+  /** Of a task's calls with the same key, only the first one counts. */
   key?: string;
 }
 
-export type ChildBatchOptions<H = Handlers> = ChildOptions & Pick<BatchOptions<H>, "name" | "labels" | "callbacks">;
+export type ChildBatchOptions<H = Handlers> = ChildOptions & Pick<BatchOptions<H>, "name" | "labels" | "callbacks"> & {
+  /** Identifies the child batch. A later call with this key adds the tasks that it lacks. */
+  batchKey?: string;
+};
 
 /** What a value is after it was saved. Nothing becomes `null`. */
 // eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- A function without `return` must fit.

@@ -7,6 +7,7 @@ export type {
   BatchMember,
   BatchOptions,
   BatchResult,
+  BatchResultOptions,
   BatchState,
   BatchTask,
   BatchTasks,
@@ -51,7 +52,19 @@ export type {
 export type { Tls } from "./http/sockets.js";
 export { isolated, type IsolationOptions } from "./isolation/isolated.js";
 export type { Middleware } from "./middleware.js";
-export type { Backoff, CancelOptions, CreateOptions, Dependency, ResultOptions, State, Task, TaskChanges, Trace } from "./task.js";
+export type {
+  Backoff,
+  CancelOptions,
+  CreateOptions,
+  Dependency,
+  ResultOptions,
+  RoomLimit,
+  State,
+  Task,
+  TaskChanges,
+  Trace,
+  WaitingTask,
+} from "./task.js";
 export type { Token } from "./token.js";
 export type { Warning } from "./warnings.js";
 export type { CompletedEvent, WorkerEvent } from "./worker/events.js";

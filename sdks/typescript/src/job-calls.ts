@@ -5,12 +5,13 @@
 import { createHash, type Hash } from "node:crypto";
 
 import type { AnyTask, Content } from "./api/batch-requests.js";
-import type { Batch, BatchResult } from "./api/batches.js";
+import type { Batch, BatchResult, BatchResultOptions } from "./api/batches.js";
 import { checkNamesStrictly } from "./checks.js";
 import { CodeqError, PermanentError } from "./errors.js";
 import type { ChildBatchOptions, ChildOptions, Job, JobCalls } from "./handlers.js";
 import { type JsonSettings, parse, stringify } from "./json.js";
 import type { Lines } from "./logs.js";
+import { guarded } from "./missing-results.js";
 import { type Part, partKey, split, textOf } from "./parts.js";
 
 /** The server's limit for a name in the saved state. */
@@ -19,13 +20,21 @@ const NAME_BYTES_MAX = 128;
 export const STATE_BYTES_MAX = 64 << 10;
 export const STATE_TOO_LARGE = "state_too_large";
 
+/** What identifies a request that adds children. */
+export interface RequestKey {
+  key: string;
+  /** Whether the handler has chosen `key`. Then the server does not compare the tasks with those of other requests. */
+  isGiven: boolean;
+  batchKey?: string | undefined;
+}
+
 /** The requests of an attempt. */
 export interface LinkRequests {
   /** Also puts the value into `state`. */
   save(name: string, json: string): Promise<void>;
-  addTasks(tasks: readonly AnyTask[], key: string): Promise<void>;
-  addBatch(batch: Content, key: string): Promise<Batch>;
-  results(cursor: string | undefined): Promise<{ results: BatchResult[]; nextCursor?: string }>;
+  addTasks(tasks: readonly AnyTask[], key: RequestKey): Promise<void>;
+  addBatch(batch: Content, key: RequestKey): Promise<Batch>;
+  results(cursor: string | undefined, options: BatchResultOptions): Promise<{ results: BatchResult[]; nextCursor?: string }>;
 }
 
 export interface LinkData {
@@ -52,7 +61,7 @@ export function jobCalls(link: () => Link): JobCalls {
     step: (name, run) => step(link(), name, run) as never,
     addTasks: (tasks, options = {}) => addTasks(link(), tasks, options),
     addBatch: (tasks, options = {}) => addBatch(link(), tasks, options),
-    batchResults: () => batchResults(link()) as never,
+    batchResults: (options = {}) => batchResults(link(), options) as never,
   };
 }
 
@@ -113,29 +122,28 @@ async function addTasks(link: Link, tasks: Iterable<AnyTask> | AsyncIterable<Any
 }
 
 async function addBatch<H>(link: Link, tasks: readonly AnyTask[], options: ChildBatchOptions<H>): Promise<Batch> {
-  checkNamesStrictly(options, { key: true, name: true, labels: true, callbacks: true }, KEY_MISTAKES);
-  const { name, labels, callbacks } = options;
+  checkNamesStrictly(options, { key: true, batchKey: true, name: true, labels: true, callbacks: true }, KEY_MISTAKES);
+  const { name, labels, callbacks, batchKey } = options;
   const batch: Content = { tasks, callbacks, fields: { name, labels } };
   const called = Object.entries(batch.callbacks ?? {}).map(([when, task]) => [when, task && textOf(task)]);
-  const digest = createHash("sha256").update(JSON.stringify({ name, labels, called }));
-  return link.addBatch(batch, keyOf({ number: 1, texts: tasks.map(textOf) }, options, digest));
+  const digest = createHash("sha256").update(JSON.stringify({ name, labels, called, batchKey }));
+  return link.addBatch(batch, { ...keyOf({ number: 1, texts: tasks.map(textOf) }, options, digest), batchKey });
 }
 
 /**
- * The server performs a request once for each task and key. The default key is a digest of the tasks as the handler gave
- * them, in any order. Unlike the body of the request, it does not depend on what middleware adds. It covers all parts so
- * far, so equal parts of one list have different keys.
+ * The default key is a digest of the tasks as the handler gave them, in any order. It covers all parts so far, so equal
+ * parts of one list have different keys. Version 0.4 recognises only this key, and has recorded it, so it must not change.
  */
-function keyOf({ number, texts }: Pick<Part, "number" | "texts">, { key }: ChildOptions, digest: Hash): string {
-  if (key !== undefined) return partKey("key", key, number);
-  return digest.update(`[${texts.toSorted().join(",")}]`).copy().digest("hex");
+function keyOf({ number, texts }: Pick<Part, "number" | "texts">, { key }: ChildOptions, digest: Hash): RequestKey {
+  if (key !== undefined) return { key: partKey("key", key, number), isGiven: true };
+  return { key: digest.update(`[${texts.toSorted().join(",")}]`).copy().digest("hex"), isGiven: false };
 }
 
-async function* batchResults(link: Link): AsyncGenerator<BatchResult, void> {
+async function* batchResults(link: Link, options: BatchResultOptions): AsyncGenerator<BatchResult, void> {
   let cursor: string | undefined;
   do {
-    const page = await link.results(cursor);
-    yield* page.results;
+    const page = await link.results(cursor, options);
+    yield* page.results.map(guarded);
     cursor = page.nextCursor;
   } while (cursor !== undefined);
 }

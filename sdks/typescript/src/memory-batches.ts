@@ -1,6 +1,7 @@
-/** The batches of the test mode: dependencies, children, results and callbacks, with the rules of the server. */
+/** The batches of the test mode: dependencies, children, results and callbacks. */
 import type { Batch, BatchMember, BatchState, IfFailed, Relations } from "./api/batches.js";
 import { CodeqError } from "./errors.js";
+import type { MemoryWarnings } from "./memory-warnings.js";
 import { type Dependency, isEnded, type TaskRecord } from "./task.js";
 
 type When = Batch["called"][number]["when"];
@@ -60,11 +61,14 @@ export class MemoryBatches {
   }
 
   /** Adds the tasks or the child batch of a running task. */
-  addChildren(task: TaskRecord, body: ChildrenBody): Batch {
+  addChildren(task: TaskRecord, body: ChildrenBody, warnings: MemoryWarnings): Batch {
     const batch = this.#batches.get(task.batchId ?? "");
     if (!batch) throw refusal(409, "not_in_batch", "the task belongs to no batch");
     if (batch.called.some(({ taskId }) => taskId === task.id)) throw refusal(409, "batch_sealed", "a callback task cannot add to its batch");
     return this.#once(`${task.id} ${body.key}`, () => {
+      if ((task.attempts ?? 0) > 1 || ("tasks" in body ? body : body.batch).tasks.some(({ key }) => key !== undefined)) {
+        warnings.ignored("key", "the keys and contents of single children, and recognises only equal calls");
+      }
       if ("tasks" in body) return add(batch, body.tasks);
       const child = this.#create(body.batch, batch.batchId);
       batch.members.push({ given: {}, dependencies: [], isFinal: false, child });

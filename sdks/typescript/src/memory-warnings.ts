@@ -6,7 +6,7 @@ import type { Warning } from "./warnings.js";
 const HONOURED = new Set([
   ...["command", "payload", "priority", "maxAttempts", "idempotencyKey", "idempotencyMode", "labels"],
   ...["attemptTimeoutSeconds", "traceParent", "traceState", "reason", "force"],
-  ...["name", "dependsOn", "dependsOnAll", "ifFailed", "open", "seal", "key"],
+  ...["name", "dependsOn", "dependsOnAll", "ifFailed", "open", "seal", "key", "occurrence"],
   ...["commands", "count", "order", "instance", "leaseSeconds", "waitSeconds"],
   ...["taskId", "leaseToken", "extendSeconds", "progress", "progressText", "state", "text", "offset"],
   ...["status", "result", "error", "errorType", "errorStack", "retryable"],

@@ -79,6 +79,7 @@ export class MemoryServer implements Endpoint {
     const trace = { traceParent: headers?.traceparent, traceState: headers?.tracestate };
     for (const task of input.batch?.tasks ?? input.tasks ?? [input]) Object.assign(task, trace);
     const { pathname } = url;
+    if (pathname.startsWith(BATCHES) && url.searchParams.has("include")) this.#warnings.ignored("include", "the options of results");
     const reply = pathname.startsWith(BATCHES)
       ? orRefusal(() => this.#batches.answer(method, pathname.slice(BATCHES.length), input as BatchBody, headers?.["idempotency-key"] ?? ""))
       : await this.#route(`${method} ${pathname.replace("/v1/codeq/tasks", "")}`, input, url, withdrawal ?? signal);
@@ -133,7 +134,7 @@ export class MemoryServer implements Endpoint {
     if (["save", "children", "logs"].includes(action ?? "") && !this.#leased(task.id, (input as Report).leaseToken)) return leaseLost();
     if (action === "logs") return this.#logs.add(task, input as LogBody);
     if (action === "save") return this.#save(task, input as { state: object });
-    if (action === "children") return orRefusal(() => this.#batches.addChildren(task, input as ChildrenBody));
+    if (action === "children") return orRefusal(() => this.#batches.addChildren(task, input as ChildrenBody, this.#warnings));
     if (action === "abandon") {
       // Delays are skipped, so a handler may return its task again at once. Others get their turn in between.
       await nextTurn();

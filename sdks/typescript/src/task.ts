@@ -1,6 +1,7 @@
 /** Tasks as the server returns them, and the handle that producers get. */
 import type { Codeq } from "./client.js";
 import type { ErrorDetails } from "./errors.js";
+import { guarded } from "./missing-results.js";
 import type { Warning } from "./warnings.js";
 
 /** The state of a task. `COMPLETED`, `FAILED`, `DEAD` and `CANCELLED` are final. */
@@ -29,9 +30,24 @@ export interface Dependency {
   taskId: string;
   /** Present if the task did not complete, which `ifFailed: "run"` allows. Then there is no result. */
   state?: "FAILED" | "DEAD" | "CANCELLED";
+  /** With `resultOmitted` or `skipped`, reading it throws a `CodeqError` with the code `result_not_found`. */
   result?: unknown;
-  /** Whether the result is too large to be included. `codeq.result(taskId)` returns it. */
+  /** Whether the result is too large to be included. `job.batchResults()` yields it. */
   resultOmitted?: boolean;
+  error?: string;
+  /** Whether the batch continues without it. Its state is `CANCELLED`. */
+  skipped?: boolean;
+  /** For the callback `died`: the child batch that has failed. */
+  childBatchId?: string;
+}
+
+/** A limit of a queue or a quota of a tenant, at which tasks wait for room. */
+export type RoomLimit = "maxPending" | "maxTasks" | "maxBytes";
+
+/** A task that waits in its batch. `id` is a reference, which `codeq.result` accepts. */
+export interface WaitingTask extends Pick<TaskRecord, "id" | "command" | "payload" | "labels" | "batchId" | "parentTaskId"> {
+  /** Its name in the batch, and the limit or the references of the tasks for which it waits. */
+  waiting: { name?: string; limit?: RoomLimit; dependsOn?: string[]; dependsOnAll?: boolean };
 }
 
 /** Options of a new task. */
@@ -80,6 +96,8 @@ export interface CreateOptions {
 export interface TaskChanges extends Pick<CreateOptions, "priority" | "delayMs" | "runAt" | "maxAttempts" | "webhook"> {
   /** Any JSON value except `null`. */
   payload?: unknown;
+  /** What happens to the saved steps. By default, only a changed payload clears them. */
+  savedState?: "keep" | "clear";
 }
 
 /** The members of a task that the client uses. */
@@ -111,6 +129,7 @@ export interface TaskRecord extends ErrorDetails {
   hasLogs?: boolean;
   redacted?: boolean;
   batchId?: string;
+  parentTaskId?: string;
   dependsOn?: Dependency[];
   savedState?: Record<string, unknown>;
   scheduleId?: string;
@@ -125,7 +144,7 @@ export function taskPath(id: string): string {
 }
 
 export function isEnded({ state }: { state: State }): boolean {
-  return state !== "DELAYED" && state !== "READY" && state !== "LEASED";
+  return state === "COMPLETED" || state === "FAILED" || state === "DEAD" || state === "CANCELLED";
 }
 
 export function dateOf(text: string | undefined): Date | undefined {
@@ -188,6 +207,8 @@ export class Task<Result = unknown> {
   /** Whether the payload is missing because the token may not read it. */
   readonly isRedacted: boolean;
   readonly batchId: string | undefined;
+  /** The task that has added this one to its batch. */
+  readonly parentTaskId: string | undefined;
   /** The tasks of the batch on which this one depends. Empty in lists. */
   readonly dependsOn: readonly Dependency[];
   /** What its attempts have saved, until it completes. Empty in lists. */
@@ -229,7 +250,8 @@ export class Task<Result = unknown> {
     this.hasLogs = record.hasLogs ?? false;
     this.isRedacted = record.redacted ?? false;
     this.batchId = record.batchId;
-    this.dependsOn = record.dependsOn ?? [];
+    this.parentTaskId = record.parentTaskId;
+    this.dependsOn = record.dependsOn?.map(guarded) ?? [];
     this.savedState = record.savedState ?? {};
     this.scheduleId = record.scheduleId;
     this.scheduledFor = dateOf(record.scheduledFor);

@@ -38,23 +38,17 @@ const SCHEMAS = {
 
 /** The members of the document that the types do not name. */
 const OMITTED = {
-  Batch: ["callbacks", "finalTask", "finishedAt", "heldBy"],
-  "Batch.counts": ["skipped"],
-  BatchMember: [
-    "command", "error", "finishedAt", "heldBy", "outdated", "parent", "payload", "payloadOmitted", "reruns", "skipped", "startedAt",
-  ],
-  BatchResult: ["error", "noResult", "skipped"],
-  DeadGroup: ["errorSummary", "location", "otherCount", "tenantId", "title", "variants"],
+  BatchMember: ["payload", "payloadOmitted"],
+  DeadGroup: ["errorSummary", "tenantId"],
   HistoryEntry: ["position"],
-  Operation: ["heldBy", "inBatches", "request", "skippedBy"],
+  Operation: ["request"],
   Problem: ["leader", "leaderId", "numbers", "operation", "retryAfterSeconds", "scope", "title", "type"],
   QueueStats: ["readyAges", "readyAgesEstimated", "series", "shard", "tenantId", "updatedAt", "waiters"],
   "TaskLogs.logs": ["position"],
-  "TaskRecord.dependsOn": ["childBatchId", "error", "skipped"],
   TaskRecord: [
     "cancelRequested", "deadLetterTopic", "errorSummary", "idempotencyKey", "idempotencyMode", "lastKnownLocation",
     "leaseUntil", "payloadBytes", "payloadEncoding", "payloadPreview", "result", "resultKey", "retry",
-    "savedStateOmitted", "status", "tenantId", "updatedAt",
+    "savedStateOmitted", "status", "tenantId", "updatedAt", "waiting",
   ],
 };
 

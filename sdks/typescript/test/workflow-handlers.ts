@@ -51,3 +51,16 @@ export async function mistake(what: string, job: Job): Promise<void> {
   if (what === "add") await job.addTasks([{ queue: "a", payload: 1 }]);
   if (what === "read") await job.batchResults().next();
 }
+
+/** Returns the result of each dependency and of each ended task, or the code of the error that reading it throws. */
+export async function read(_: unknown, job: Job): Promise<unknown[]> {
+  const items: { result?: unknown }[] = [...job.dependsOn];
+  for await (const item of job.batchResults({ children: true })) items.push(item);
+  return items.map((item) => {
+    try {
+      return item.result;
+    } catch (error) {
+      return error instanceof CodeqError && error.code;
+    }
+  });
+}

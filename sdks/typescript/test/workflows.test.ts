@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Batch, type BatchFilter, type BatchTask, Codeq, type Handler, isolated, type Job, PermanentError } from "../src/index.js";
+import { type Batch, type BatchFilter, type BatchTask, Codeq, type Handler, isolated, type Job, PermanentError, RetryError } from "../src/index.js";
+import { guarded } from "../src/missing-results.js";
 import { TestCodeq } from "../src/testing.js";
 import { all, startServer } from "./server.js";
 import * as handlers from "./workflow-handlers.js";
@@ -133,6 +134,61 @@ for (const mode of ["server", "test mode"]) {
     assert.equal((await ended(codeq, await codeq.batches.create([{ queue: "many", payload: null }]))).counts.completed, 15);
   });
 }
+
+for (const isStamped of [false, true]) {
+  test(`a retry adds only new children (${isStamped ? "with" : "without"} middleware)`, async () => {
+    await using codeq = new Codeq({ endpoints: server.url, onWarning: () => undefined });
+    codeq.use({
+      create(tasks, next) {
+        if (isStamped) for (const { options } of tasks) options.labels = { stamp: String(Math.random()) };
+        return next();
+      },
+    });
+    const seen: Record<string, number> = {};
+    const row = ([kind]: [string]): number => (seen[kind] = (seen[kind] ?? 0) + 1);
+    const task = (...payload: unknown[]): BatchTask => ({ queue: "row", payload });
+    const table = async (_: null, { attempt, addTasks, addBatch }: Job): Promise<void> => {
+      const rows = [...Array<null>(19 + attempt).keys()].reverse();
+      await addTasks(rows.map((number) => task("row", number)));
+      await addTasks(Array<BatchTask>(3 + attempt).fill(task("long", "x".repeat(800_000))));
+      await addTasks([task("order", { a: 1, b: 2 })]);
+      await addTasks([task("order", { b: 2, a: 1 })]);
+      await addTasks(rows.map((number) => ({ ...task("keyed", attempt), key: String(number) })));
+      await addBatch(rows.map((number) => task("child", number)), isStamped ? { batchKey: "rows" } : {});
+      if (attempt === 1) throw new RetryError("once more", { delayMs: 1 });
+    };
+    codeq.worker({ row, table }, quiet);
+    await ended(codeq, await codeq.batches.create([{ queue: "table", payload: null }]));
+    assert.deepEqual(seen, { row: 21, long: 5, order: 2, keyed: 21, child: 21 });
+  });
+}
+
+test("a batch is repaired, and its missing results are errors", async () => {
+  await using codeq = connect();
+  const repair = async (what: string, job: Job): Promise<object> => {
+    if (what === "fail") throw new PermanentError("no paper");
+    if (what === "nest") for (const dependsOnAll of [true, false]) await job.addBatch([{ queue: "repair", payload: "inner", dependsOnAll }]);
+    return { what };
+  };
+  const apart = isolated(new URL("workflow-handlers.js", import.meta.url), { name: "read", mode: "thread" });
+  codeq.worker({ repair, read: handlers.read, apart }, quiet);
+  const readers = ["read", "apart"].map((queue) => ({ queue, payload: null, dependsOn: ["bad"], dependsOnAll: true }));
+  const tasks = [{ queue: "repair", payload: "fail", name: "bad" }, { queue: "repair", payload: "nest" }, ...readers];
+  const { batchId } = await ended(codeq, await codeq.batches.create(tasks));
+  const waiting = await all(codeq.listWaiting({ batchId }));
+  assert.deepEqual(waiting.map((each) => each.waiting.dependsOn), [[`${batchId}.0`], [`${batchId}.0`]]);
+  const { operationId } = await codeq.retryMany({ batchId, state: "FAILED" }, { savedState: "clear", dryRun: true });
+  assert.equal((await codeq.operations.wait(operationId)).processed, 1);
+  await ended(codeq, await codeq.batches.rerun(batchId, 0));
+  const [bad] = await all(codeq.batches.tasks(batchId));
+  assert.deepEqual([bad?.reruns, bad?.error?.includes("no paper")], [1, true]);
+  assert.equal((await codeq.batches.skip(batchId, "bad")).counts.skipped, 1);
+  const code = "result_not_found";
+  for (const { id } of waiting) assert.deepEqual(await codeq.result(id), { value: [code, code, { what: "nest" }, { what: "inner" }, code] });
+  const [skipped] = await all(codeq.batches.results(batchId));
+  assert.throws(() => skipped?.result, { code });
+  assert.throws(() => guarded({ number: 0, resultOmitted: true, result: undefined }).result, /no longer keeps/);
+});
 
 test("batches are listed and redriven", async () => {
   await using codeq = connect();

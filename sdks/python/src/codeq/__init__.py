@@ -17,12 +17,12 @@ Reading order: `app` and `function` (what applications use), `job` (what handler
 
 from .app import Codeq, WorkerOptions
 from .convert import Mismatch
-from .errors import Error, OutcomeUnknown, Problem, Refused, TaskFailed, Unavailable, WorkerFailed
+from .errors import Error, MissingResult, OutcomeUnknown, Problem, Refused, TaskFailed, Unavailable, WorkerFailed
 from .function import TaskFunction, TaskHandle
 from .hooks import Creation, Event, Middleware
 from .job import Fail, Interruption, Job, Release, Retry, current_job
 from .log_handler import LogHandler
-from .options import Backoff, DependsOn, IfFailed, KeyMode, NewTask, TaskOptions
+from .options import Backoff, DependsOn, IfFailed, KeyMode, NewTask, SavedState, TaskOptions
 from .routes.base import Listing
 from .routes.batches import Batch, BatchMember, BatchOptions, BatchResult, BatchState
 from .routes.dead_letters import DeadGroup, DeadGroups
@@ -35,7 +35,7 @@ from .routes.quotas import Quota, QuotaUsage, ShardUsage, TenantLimits
 from .routes.schedules import Declaration, Schedule
 from .routes.tasks import HistoryEntry, WorkerInfo, WorkerInstance
 from .routes.webhooks import Delivery
-from .task import Artifact, Dependency, ServerWarning, Task
+from .task import Artifact, Dependency, ServerWarning, Task, Waiting
 
 __all__ = [
     "Artifact",
@@ -70,6 +70,7 @@ __all__ = [
     "LogHandler",
     "Middleware",
     "Mismatch",
+    "MissingResult",
     "NewTask",
     "Operation",
     "OutcomeUnknown",
@@ -83,6 +84,7 @@ __all__ = [
     "Release",
     "Retention",
     "Retry",
+    "SavedState",
     "Schedule",
     "ServerWarning",
     "ShardUsage",
@@ -95,6 +97,7 @@ __all__ = [
     "TaskOptions",
     "TenantLimits",
     "Unavailable",
+    "Waiting",
     "WorkerFailed",
     "WorkerInfo",
     "WorkerInstance",

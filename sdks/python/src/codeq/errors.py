@@ -82,6 +82,10 @@ class TaskFailed(_Picklable, Exception):
         """Its stack trace, from the worker."""
 
 
+class MissingResult(Exception):
+    """The result of a task in a batch, or of a child batch, is not available."""
+
+
 class WorkerFailed(Exception):
     """A worker cannot continue, because its processes do not start."""
 

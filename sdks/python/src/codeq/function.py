@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 
 from .convert import ItemParameters, Mismatch, Parameters
-from .errors import TaskFailed
+from .errors import MissingResult, TaskFailed
 from .options import NewTask, TaskOptions
 from .task import ServerWarning, Task
 
@@ -144,7 +144,12 @@ class TaskFunction(Generic[P, R, D]):
         return await (await self.acreate(*args, **kwargs)).aresult()
 
     def value_of(self, result: object) -> R:
-        """Converts the `result` of a `Dependency` or `BatchResult` to the return type. Raises `Mismatch` if it does not fit."""
+        """Converts the `result` of a `Dependency` or `BatchResult` to the return type.
+
+        Raises `Mismatch` if it does not fit, and `MissingResult` if there is none.
+        """
+        if result is None:
+            raise MissingResult("the task has no result; see its state, skipped and result_omitted")
         value: R = self.parameters.result(result)
         return value
 

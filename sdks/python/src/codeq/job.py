@@ -20,6 +20,7 @@ from .calls import Flow
 from .convert import dump, load_returned
 from .errors import Problem, Refused
 from .logs import line_of
+from .occurrences import Occurrences
 from .options import NewTask, seconds
 from .parts import asplit, split
 from .task import Task
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 
 NAME_BYTES_MAX = 128
 """The server's limit for a name in the saved state."""
+_FIRST_USE = threading.Lock()
 
 
 class Interruption(str, Enum):
@@ -94,6 +96,7 @@ class Job:
         self._saved = dict(task.saved_state or {})
         self._steps: set[str] = set()
         """The names of the steps that this attempt has begun."""
+        self._occurrences: Occurrences | None = None
 
     @property
     def id(self) -> str:
@@ -233,38 +236,49 @@ class Job:
 
     # The batch of the task
 
+    def _counted(self) -> Occurrences:
+        """Most handlers add no tasks, so the counts are created at their first use."""
+        with _FIRST_USE:
+            self._occurrences = self._occurrences or Occurrences()
+            return self._occurrences
+
     def add_tasks(self, tasks: Iterable[NewTask], *, key: str | None = None) -> None:
         """Adds tasks to the batch of this task, even if it is sealed. A long list is read and sent part by part.
 
-        Equal calls have one effect for each task, also across its attempts. If the tasks can differ between attempts, pass a
-        `key`: of the calls with the same key, the first one counts.
+        A later attempt adds only the tasks that are new, by their content or by `NewTask.keyed`. Equal calls have one effect.
+        Of the calls with the same `key`, only the first one counts.
         """
         children = self.app._children(self.task, key)
         for part in split(tasks):
-            self.app._transport.drive(children.add(part))
+            self.app._transport.drive(children.add(part, self._counted()))
 
     async def aadd_tasks(self, tasks: Iterable[NewTask] | AsyncIterable[NewTask], *, key: str | None = None) -> None:
         """Like `add_tasks`, for handlers with `async def`."""
         children = self.app._children(self.task, key)
         async for part in asplit(tasks):
-            await self.app._transport.adrive(children.add(part))
+            await self.app._transport.adrive(children.add(part, self._counted()))
 
-    def add_batch(self, tasks: Iterable[NewTask], *, key: str | None = None, **options: Unpack[BatchOptions]) -> Batch:
+    def add_batch(
+        self, tasks: Iterable[NewTask], *, key: str | None = None, batch_key: str | None = None, **options: Unpack[BatchOptions]
+    ) -> Batch:
         """Creates a sealed batch of up to 10,000 tasks, which counts as one task in the batch of this task.
 
-        As with `add_tasks`, equal calls and calls with the same `key` have one effect.
+        As with `add_tasks`, equal calls and calls with the same `key` have one effect. A later attempt extends the batch
+        if it has all its tasks and more, or the same `batch_key`.
         """
-        return self.app._transport.drive(self.app._children(self.task, key).add_batch(tasks, options))
+        return self.app._transport.drive(self.app._children(self.task, key).add_batch(tasks, options, batch_key))
 
-    async def aadd_batch(self, tasks: Iterable[NewTask], *, key: str | None = None, **options: Unpack[BatchOptions]) -> Batch:
+    async def aadd_batch(
+        self, tasks: Iterable[NewTask], *, key: str | None = None, batch_key: str | None = None, **options: Unpack[BatchOptions]
+    ) -> Batch:
         """Like `add_batch`, for handlers with `async def`."""
-        return await self.app._transport.adrive(self.app._children(self.task, key).add_batch(tasks, options))
+        return await self.app._transport.adrive(self.app._children(self.task, key).add_batch(tasks, options, batch_key))
 
-    def batch_results(self) -> Listing[BatchResult]:
+    def batch_results(self, *, children: bool = False, final: bool = False) -> Listing[BatchResult]:
         """Lists the ended tasks of the batch of this task, like `Batches.results`."""
         if self.task.batch_id is None:
             raise Refused(Problem(409, "not_in_batch", f"task {self.id} belongs to no batch", definite=True))
-        return self.app.batches.results(self.task.batch_id)
+        return self.app.batches.results(self.task.batch_id, children=children, final=final)
 
 
 def _check_name(name: str) -> None:

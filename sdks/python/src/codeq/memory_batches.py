@@ -1,4 +1,4 @@
-"""The batches of the test mode: dependencies, children, results and callbacks, with the rules of the server."""
+"""The batches of the test mode: dependencies, children, results and callbacks."""
 
 from __future__ import annotations
 
@@ -96,9 +96,9 @@ class MemoryBatch:
 class MemoryBatches:
     """The batches of a test. Its methods raise `Refused` where the server refuses."""
 
-    def __init__(self, create: Callable[[Json], Json], records: dict[str, Json]) -> None:
-        """`create` puts a task into its queue. `records` has the results of ended tasks, by id."""
-        self._create, self._records = create, records
+    def __init__(self, create: Callable[[Json], Json], records: dict[str, Json], ignore: Callable[[str], None]) -> None:
+        """`create` puts a task into its queue. `records` has the results of ended tasks, by id. `ignore` warns."""
+        self._create, self._records, self._ignore = create, records, ignore
         self._batches: dict[str, MemoryBatch] = {}
         self._done: dict[tuple[str, str], MemoryBatch] = {}
         """The answer to each request that has had its effect, by its route or task and its key."""
@@ -129,6 +129,8 @@ class MemoryBatches:
             raise refusal(409, "batch_sealed", "a callback task cannot add to its batch")
 
         def add() -> MemoryBatch:
+            if task["attempts"] > 1 or "batchKey" in body or any("key" in new for new in body.get("batch", body)["tasks"]):
+                self._ignore("the keys and contents of single children, and recognises only equal calls")
             if "tasks" in body:
                 batch.add(body["tasks"])
                 return batch

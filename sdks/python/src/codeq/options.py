@@ -36,6 +36,10 @@ KeyMode = Literal["window", "untilEnded", "replace"]
 """
 
 
+SavedState = Literal["keep", "clear"]
+"""What an edit or a redrive does with the saved steps of a task. By default, only a changed payload clears them."""
+
+
 IfFailed = Literal["wait", "cancel", "run"]
 """What happens to a task of a batch if a task on which it depends fails, is dead or is cancelled.
 
@@ -106,6 +110,10 @@ class NewTask:
         """Returns the task with a name, by which later tasks of its batch depend on it."""
         return self._with(name=name)
 
+    def keyed(self, key: str) -> NewTask:
+        """Returns the task with a key that identifies it among the children of a task, in place of its content."""
+        return self._with(key=key)
+
     def after(self, *names: str | DependsOn, if_failed: IfFailed | None = None) -> NewTask:
         """Returns the task such that it starts when the named tasks of its batch have completed."""
         items = [{"name": each.name, "ifFailed": each.if_failed} if isinstance(each, DependsOn) else each for each in names]
@@ -126,7 +134,7 @@ class NewTask:
     def members(self, *, in_batch: bool = False) -> dict[str, object]:
         """Returns the members of the task in a request."""
         if self._in_batch and not in_batch:
-            raise ValueError("named(), after() and after_all() apply only to the tasks of a batch")
+            raise ValueError("keyed(), named(), after() and after_all() apply only to the tasks of a batch")
         members = {"command": self.queue, "payload": self.payload, **self._in_batch}
         for name, value in self.options.items():
             if value is not None:

@@ -8,10 +8,11 @@ from datetime import datetime
 from typing import Any
 
 from .convert import unwrapped
+from .errors import MissingResult
 from .options import Backoff, KeyMode, TaskOptions
 
 # Programs also import the options from this module.
-__all__ = ["ENDED", "Artifact", "Backoff", "Dependency", "KeyMode", "ServerWarning", "Task", "TaskOptions"]
+__all__ = ["ENDED", "Artifact", "Backoff", "Dependency", "KeyMode", "ServerWarning", "Task", "TaskOptions", "Waiting"]
 
 ENDED = frozenset({"COMPLETED", "FAILED", "DEAD", "CANCELLED"})
 """The states of tasks that have ended."""
@@ -27,14 +28,39 @@ class Dependency:
     result: Any = None
     """The result as the server stores it: an object."""
     result_omitted: bool = False
-    """Whether the result was too large to be included. `Codeq.wait` reads it."""
+    """Whether the result was too large to be included. `Job.batch_results` reads it."""
     state: str = "COMPLETED"
     """With `if_failed="run"`, also `FAILED`, `DEAD` or `CANCELLED`. Then there is no result."""
+    error: str | None = None
+    skipped: bool = False
+    """Whether the batch continues without it. Its state is `CANCELLED`."""
+    child_batch_id: str | None = None
+    """For the callback `died`: the child batch that has failed."""
 
     @property
     def value(self) -> Any:
-        """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint."""
+        """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint.
+
+        Raises `MissingResult` if the task was skipped or its result is missing. After a failure, it is `None`.
+        """
+        if self.skipped:
+            raise MissingResult(f"the dependency {self.name!r} has no result: it was skipped")
+        if self.result_omitted:
+            raise MissingResult(f"the result of {self.name!r} is not included; read it from the results of the batch")
         return unwrapped(self.result)
+
+
+@dataclass(frozen=True)
+class Waiting:
+    """What a task waits for in its batch."""
+
+    name: str | None = None
+    """Its own name in the batch."""
+    limit: str | None = None
+    """`maxPending`, `maxTasks` or `maxBytes` if it waits for room."""
+    depends_on: tuple[str, ...] = ()
+    """References to its dependencies, which `Codeq.get` accepts."""
+    depends_on_all: bool = False
 
 
 @dataclass(frozen=True)
@@ -62,7 +88,7 @@ class Task:
     id: str
     queue: str
     state: str
-    """`DELAYED`, `READY`, `LEASED`, `COMPLETED`, `FAILED`, `DEAD` or `CANCELLED`."""
+    """`DELAYED`, `READY`, `LEASED`, `COMPLETED`, `FAILED`, `DEAD` or `CANCELLED`; `WAITING` only if a filter asks for it."""
     payload: Any
     attempts: int
     """Number of attempts that were started."""
@@ -120,6 +146,10 @@ class Task:
     """Whether a handler has logged lines. `Codeq.logs` reads them."""
     redacted: bool = False
     """Whether the payload and the result are missing because the token may not read them."""
+    parent_task_id: str | None = None
+    """The task that has added this one to its batch."""
+    waiting: Waiting | None = None
+    """Set in the state `WAITING`. Then `id` is a reference, which only `Codeq.get` and `Codeq.wait` accept."""
 
     @staticmethod
     def parse(members: dict[str, Any], record: dict[str, Any] | None = None) -> Task:
@@ -151,7 +181,13 @@ class Task:
 
 def _dependency(members: dict[str, Any]) -> Dependency:
     is_omitted, state = members.get("resultOmitted", False), members.get("state", "COMPLETED")
-    return Dependency(members["name"], members["taskId"], members.get("result"), is_omitted, state)
+    failure = members.get("error"), members.get("skipped", False), members.get("childBatchId")
+    return Dependency(members["name"], members["taskId"], members.get("result"), is_omitted, state, *failure)
+
+
+def _waiting(members: dict[str, Any]) -> Waiting:
+    depends_on = tuple(members.get("dependsOn", ()))
+    return Waiting(members.get("name"), members.get("limit"), depends_on, members.get("dependsOnAll", False))
 
 
 def _artifact(members: dict[str, Any]) -> Artifact:
@@ -204,5 +240,7 @@ _MEMBERS: dict[str, tuple[str, Callable[[Any], object] | None]] = {
     "instance": ("instance", None),
     "hasLogs": ("has_logs", None),
     "redacted": ("redacted", None),
+    "parentTaskId": ("parent_task_id", None),
+    "waiting": ("waiting", _waiting),
 }
 """The optional members of a task in a response, each with its field and the conversion of its value."""

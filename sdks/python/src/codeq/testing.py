@@ -63,7 +63,7 @@ class TestServer(Transport):
         self._keys: dict[tuple[str, str], str] = {}
         self._files: dict[tuple[str, str], bytes] = {}
         self._logs: dict[str, dict[Job, LogBuffer]] = {}
-        self._batches = MemoryBatches(self._enqueue, self._records)
+        self._batches = MemoryBatches(self._enqueue, self._records, self._ignore)
         self._requests: dict[str, dict[str, Any]] = {}
         self._once = Once()
         self._lock = threading.RLock()
@@ -161,10 +161,16 @@ class TestServer(Transport):
             self._ignore("schedules")
             return _answer(200, _as_set(route, body))
         if route.startswith(BATCHES):
+            if "include=" in request.path:
+                self._ignore("the options children and final of results")
             below, key = route.removeprefix(BATCHES).strip("/"), (request.headers or {}).get("Idempotency-Key", "")
             return self._of_batches(lambda: self._batches.answer(request.method, below, body, key)) or unsupported
         path = route.removeprefix(TASKS).strip("/")
-        if not route.startswith(TASKS) or request.method not in ("GET", "POST") or (request.method, path) == ("GET", ""):
+        if (
+            not route.startswith(TASKS)
+            or request.method not in ("GET", "POST")
+            or (request.method, path) in (("GET", ""), ("POST", "retry"))
+        ):
             return unsupported
         if request.method == "POST" and path in ("", "batch"):
             with self._lock:

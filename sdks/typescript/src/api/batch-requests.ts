@@ -1,6 +1,9 @@
 /** Writes the requests that add tasks to a batch, for producers and for handlers, and sends them within the middleware. */
+import { post } from "../calls.js";
 import { type NewTask, taskFields, traceHeaders, withPayload } from "../creation.js";
+import { CodeqError } from "../errors.js";
 import { aroundCreate, type Middleware } from "../middleware.js";
+import { textOf } from "../parts.js";
 import type { CreateOptions } from "../task.js";
 import type { Batch, Relations } from "./batches.js";
 import type { Routes } from "./routes.js";
@@ -16,11 +19,21 @@ export interface Content {
   fields: object;
 }
 
+/** A task after the middleware. */
+export interface Written {
+  json: string;
+  /** The task as the caller gave it, if middleware has changed it. */
+  original: string | undefined;
+  hasKey: boolean;
+}
+
 interface BatchRequest extends Content {
   path: string;
   headers?: Record<string, string>;
   /** Returns the body, given the JSON of the content. Default: the content is the body. */
   wrap?: (json: string) => string;
+  /** Adds what identifies the children of a task. */
+  mark?: ((tasks: readonly Written[]) => string[]) | undefined;
 }
 
 export class BatchRequests {
@@ -33,24 +46,47 @@ export class BatchRequests {
   }
 
   /** Sends a request whose key makes a repetition harmless. */
-  send({ path, tasks, callbacks = {}, fields, headers, wrap = (json) => json }: BatchRequest): Promise<Batch> {
+  send({ path, tasks, callbacks = {}, fields, headers, mark, wrap = (json) => json }: BatchRequest): Promise<Batch> {
     const members = tasks.map(memberOf);
     const called = Object.entries(callbacks).flatMap(([when, task]) => (task ? [{ when, member: memberOf(task) }] : []));
     const all = [...members, ...called.map(({ member }) => member)];
-    return aroundCreate(this.#middleware, all, () => {
-      let json = withMember(JSON.stringify(fields), "tasks", `[${members.map((member) => this.#json(member)).join(",")}]`);
-      if (called.length > 0) {
-        const texts = called.map(({ when, member }) => `${JSON.stringify(when)}:${this.#json(member)}`);
-        json = withMember(json, "callbacks", `{${texts.join(",")}}`);
-      }
-      return this.#routes.set("POST", path, wrap(json), { ...traceHeaders(all[0]?.options.trace), ...headers });
+    const given = mark && this.#middleware.length > 0 ? members.map(textOfMember) : [];
+    const bodyOf = (texts: readonly string[]): string => {
+      const json = withMember(JSON.stringify(fields), "tasks", `[${texts.join(",")}]`);
+      const others = called.map(({ when, member }) => `${JSON.stringify(when)}:${this.#json(member)}`);
+      return wrap(others.length > 0 ? withMember(json, "callbacks", `{${others.join(",")}}`) : json);
+    };
+    return aroundCreate(this.#middleware, all, async () => {
+      const allHeaders = { ...traceHeaders(all[0]?.options.trace), ...headers };
+      const written = members.map((member, place): Written => {
+        const isChanged = given.length > 0 && given[place] !== textOfMember(member);
+        return { json: this.#json(member), original: isChanged ? given[place] : undefined, hasKey: member.key !== undefined };
+      });
+      const plain = written.map(({ json }) => json);
+      const body = bodyOf(mark?.(written) ?? plain);
+      if (written.every(({ original }) => original === undefined)) return this.#routes.set<Batch>("POST", path, body, allHeaders);
+      return (await this.#sendKeyed(path, body, allHeaders)) ?? this.#routes.set<Batch>("POST", path, bodyOf(plain), allHeaders);
     });
   }
 
-  #json({ queue, payload, options, name, dependsOn, dependsOnAll, ifFailed }: Member): string {
+  /** Returns nothing if a member of version 0.4 prevents keys of children. The first call does not wait for the upgrade. */
+  async #sendKeyed(path: string, body: string, headers: Record<string, string>): Promise<Batch | undefined> {
+    for (const retryMs of [0, undefined]) {
+      try {
+        return (await this.#routes.calls.call<Batch>(post(path, body, { headers, retryMs }))).body;
+      } catch (thrown) {
+        const { code, field } = CodeqError.from(thrown);
+        if (code === "upgrade_in_progress" || field?.endsWith("].key")) break;
+        if (retryMs === undefined) throw thrown;
+      }
+    }
+    return undefined;
+  }
+
+  #json({ queue, payload, options, name, key, dependsOn, dependsOnAll, ifFailed }: Member): string {
     const names = dependsOn?.map((each) => (typeof each === "string" || each.ifFailed ? each : each.name));
     // Spreading would be several times slower.
-    const fields = Object.assign(taskFields(options), { command: queue, name, dependsOn: names, dependsOnAll, ifFailed });
+    const fields = Object.assign(taskFields(options), { command: queue, name, key, dependsOn: names, dependsOnAll, ifFailed });
     return withPayload(fields, payload, this.#routes.calls.settings);
   }
 }
@@ -60,6 +96,10 @@ export function withMember(object: string, name: string, value: string): string 
   return `${object.slice(0, -1)}${object === "{}" ? "" : ","}${JSON.stringify(name)}:${value}}`;
 }
 
-function memberOf({ queue, payload, name, dependsOn, dependsOnAll, ifFailed, ...options }: AnyTask): Member {
-  return { queue, payload, name, dependsOn, dependsOnAll, ifFailed, options };
+function textOfMember({ options, ...rest }: Member): string {
+  return textOf({ ...rest, ...options });
+}
+
+function memberOf({ queue, payload, name, key, dependsOn, dependsOnAll, ifFailed, ...options }: AnyTask): Member {
+  return { queue, payload, name, key, dependsOn, dependsOnAll, ifFailed, options };
 }

@@ -2,14 +2,15 @@
 import { checkNames, seconds } from "../checks.js";
 import type { Handlers, PayloadFor } from "../handlers.js";
 import type { Middleware } from "../middleware.js";
+import { guarded } from "../missing-results.js";
 import { partKey, split } from "../parts.js";
 import { randomKey } from "../random.js";
-import type { CreateOptions } from "../task.js";
+import type { CreateOptions, RoomLimit } from "../task.js";
 import { type AnyTask, BatchRequests } from "./batch-requests.js";
 import type { RedriveOptions } from "./dead-letters.js";
 import { CURRENT, filterQuery } from "./filter.js";
 import type { Operation, OperationOptions } from "./operations.js";
-import { pathOf, type Routes } from "./routes.js";
+import { pathOf, type Query, type Routes } from "./routes.js";
 
 /** A task that a batch creates when it reaches a state. */
 export type CallbackTask<H = Handlers> = {
@@ -24,6 +25,8 @@ export type IfFailed = "wait" | "cancel" | "run";
 export interface Relations {
   /** The name by which later tasks depend on it. */
   name?: string;
+  /** Only for the children of a task: identifies this one in all attempts, in place of its content. */
+  key?: string;
   /** Earlier tasks that must complete first. */
   dependsOn?: readonly (string | { name: string; ifFailed?: IfFailed })[];
   /** Starts the task when the batch is sealed and all other tasks have completed, including those that running ones add. */
@@ -66,13 +69,20 @@ export interface Batch {
   labels?: Record<string, string>;
   /** The batch in which this one counts as a task. */
   parentId?: string;
-  counts: Record<"waiting" | "active" | "completed" | "failed" | "dead" | "cancelled", number>;
+  counts: Record<"waiting" | "active" | "completed" | "failed" | "dead" | "cancelled", number> & { skipped?: number };
   sealed: boolean;
   cancelled: boolean;
   /** The callback tasks that it has started. */
   called: { when: "ended" | "succeeded" | "died"; taskId?: string }[];
+  /** All its callback tasks. `command` is the queue. */
+  callbacks?: { when: "ended" | "succeeded" | "died"; command: string; state: BatchMember["state"]; taskId?: string }[];
+  /** The queues in which its tasks wait for room. */
+  heldBy?: { command: string; limit: RoomLimit; tasks: number }[];
+  /** The number of the task whose result is that of the batch. */
+  finalTask?: number;
   createdAt: string;
   updatedAt: string;
+  finishedAt?: string;
 }
 
 /** A batch must match all members. */
@@ -83,6 +93,8 @@ export interface BatchFilter {
   search?: string;
   labels?: Readonly<Record<string, string>>;
   parentId?: string;
+  /** Leaves out child batches. */
+  outermost?: boolean;
 }
 
 export interface BatchMember {
@@ -96,19 +108,48 @@ export interface BatchMember {
   dependsOnAll?: boolean;
   /** Present if it is a child batch. */
   childBatchId?: string;
+  /** The name of its queue. */
+  command?: string;
+  /** The number of the task that has added it. */
+  parent?: number;
+  heldBy?: RoomLimit;
+  error?: string;
+  /** Whether the batch continues without it. Its state is `CANCELLED`. */
+  skipped?: boolean;
+  /** Whether its inputs have changed since its start. */
+  outdated?: boolean;
+  reruns?: number;
+  startedAt?: string;
+  finishedAt?: string;
 }
 
 /** An ended task of a batch. `Result` is the type of its stored result, for example `ResultOf<typeof handler>`. */
-export interface BatchResult<Result = unknown> extends Pick<BatchMember, "number" | "name" | "taskId" | "childBatchId"> {
+export interface BatchResult<Result = unknown> extends Pick<BatchMember, "number" | "name" | "taskId" | "childBatchId" | "error" | "skipped"> {
   state: "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
-  /** The result of a completed task. A child batch has none. */
+  /**
+   * The result of a completed task, and with the option `children` of a child batch. With `resultOmitted`, `noResult` or
+   * `skipped`, reading it throws a `CodeqError` with the code `result_not_found`.
+   */
   result?: Result;
   /** Whether the task has completed, but the server no longer keeps its result. */
   resultOmitted?: boolean;
+  /** Whether it is a child batch that has succeeded without a final task. */
+  noResult?: boolean;
 }
 
-/** @internal The largest page of results. */
-export const RESULTS_PAGE = { limit: 500 };
+export interface BatchResultOptions {
+  /** Adds the results of child batches. */
+  children?: boolean;
+  /** Adds the tasks with `dependsOnAll`, and those that depend on one. */
+  final?: boolean;
+}
+
+/** @internal Returns the parameters for the largest page of results. */
+export function resultsQuery(options: BatchResultOptions): Query {
+  checkNames(options, { children: true, final: true });
+  const include = (["children", "final"] as const).filter((name) => options[name]);
+  return { limit: 500, include: include.length > 0 ? include.join(",") : undefined };
+}
 
 const OPTIONS: Record<keyof BatchOptions, true> = { name: true, labels: true, callbacks: true, open: true, idempotencyKey: true };
 const ADD_OPTIONS: Record<keyof AddOptions, true> = { seal: true, idempotencyKey: true };
@@ -179,9 +220,20 @@ export class Batches<H = Handlers> {
     return this.#routes.pages(pathOf("batches", id, "tasks"), "tasks");
   }
 
-  /** Yields the ended tasks in their order, except those with `dependsOnAll` and those that depend on one. */
-  results<Result = unknown>(id: string): AsyncGenerator<BatchResult<Result>, void> {
-    return this.#routes.pages(pathOf("batches", id, "results"), "results", RESULTS_PAGE);
+  /** Yields the ended tasks in their order. */
+  async *results<Result = unknown>(id: string, options: BatchResultOptions = {}): AsyncGenerator<BatchResult<Result>, void> {
+    const results = this.#routes.pages<BatchResult<Result>>(pathOf("batches", id, "results"), "results", resultsQuery(options));
+    for await (const ended of results) yield guarded(ended);
+  }
+
+  /** Runs an ended task again, and then its dependents. `task` is its name or number. */
+  rerun(id: string, task: string | number): Promise<Batch> {
+    return this.#routes.act(pathOf("batches", id, "rerun"), { task });
+  }
+
+  /** Continues the batch without a task that waits or has not completed. `task` is its name or number. */
+  skip(id: string, task: string | number): Promise<Batch> {
+    return this.#routes.set("POST", pathOf("batches", id, "skip"), { task });
   }
 
   cancel(id: string): Promise<Batch> {

@@ -13,9 +13,11 @@ export interface RedriveOptions {
   attempts?: "reset" | "keep";
   delayMs?: number;
   priority?: number;
+  /** What happens to the saved steps. By default, only a changed payload clears them. */
+  savedState?: "keep" | "clear";
 }
 
-/** Dead letters of one queue with similar errors. */
+/** Dead letters of one queue with the same error. */
 export interface DeadGroup {
   /** The name of the queue. */
   command: string;
@@ -24,6 +26,13 @@ export interface DeadGroup {
   errorType?: string;
   /** The value of the filter `fingerprint` that selects the group. */
   fingerprint: string;
+  /** The type and the message, with `<*>` where the messages differ. */
+  title?: string;
+  /** The application's innermost frame. */
+  location?: string;
+  /** Up to 10 messages, if they differ, and the number of tasks with further ones. */
+  variants?: { message: string; count: number; fingerprint: string }[];
+  otherCount?: number;
   count: number;
   firstAt: string;
   lastAt: string;
@@ -47,8 +56,8 @@ export class DeadLetters {
     for await (const record of records) yield this.#taskOf(record);
   }
 
-  /** Returns the largest groups. `partial` is true if they count only a part of the dead letters. */
-  groups(filter: DeadFilter & { limit?: number } = {}): Promise<{ groups: DeadGroup[]; partial?: boolean }> {
+  /** Returns the largest groups; with `state`, also of failed tasks. `partial` is true if they count only a part of the tasks. */
+  groups(filter: TaskFilter & { limit?: number } = {}): Promise<{ groups: DeadGroup[]; partial?: boolean }> {
     return this.#routes.get(pathOf("dlq", "groups"), { ...filterQuery(filter), ...CURRENT });
   }
 

@@ -1,5 +1,6 @@
 /** Operations on many tasks. The server runs them in the background. */
 import { pauseMs } from "../repeat.js";
+import type { RoomLimit } from "../task.js";
 import { pathOf, type Routes } from "./routes.js";
 
 export interface OperationOptions {
@@ -18,6 +19,12 @@ export interface Operation {
   processed: number;
   changed: number;
   skipped: number;
+  /** The skipped tasks by reason, such as `uniqueKey`. */
+  skippedBy?: Record<string, number>;
+  /** The number of changed tasks that belong to a batch. */
+  inBatches?: number;
+  /** The queues in which a redrive waits for room. */
+  heldBy?: { command: string; limit: RoomLimit }[];
   estimatedTotal?: number;
   /** The ids of some tasks that a dry run has found. */
   sampleIds?: string[];

@@ -7,6 +7,7 @@ import type { Handler, Job } from "../handlers.js";
 import { jobCalls } from "../job-calls.js";
 import { stringify } from "../json.js";
 import { lineOf } from "../logs.js";
+import { guarded } from "../missing-results.js";
 import { ChildLink } from "./link.js";
 import { ChildLog } from "./log.js";
 import { ISOLATED } from "./mark.js";
@@ -80,6 +81,7 @@ async function run({ module, name, payload, job: data, link: linkData }: ToChild
   runningLink = link;
   const job: Job = {
     ...data,
+    dependsOn: data.dependsOn.map(guarded),
     ...jobCalls(() => link),
     signal: controller.signal,
     get interruption() {

@@ -1,8 +1,8 @@
 /** The link of an isolated handler. The worker performs its requests, because it has the connections and the middleware. */
 import type { AnyTask, Content } from "../api/batch-requests.js";
-import type { Batch } from "../api/batches.js";
+import type { Batch, BatchResultOptions } from "../api/batches.js";
 import { CodeqError } from "../errors.js";
-import type { Link, LinkData, LinkRequests } from "../job-calls.js";
+import type { Link, LinkData, LinkRequests, RequestKey } from "../job-calls.js";
 import { type JsonSettings, parse, stringify } from "../json.js";
 import { type LinkAnswer, type LinkRequest, receiveError, sendError } from "./messages.js";
 
@@ -29,17 +29,17 @@ export class ChildLink implements Link {
     this.state.set(name, json);
   }
 
-  addTasks(tasks: readonly AnyTask[], key: string): Promise<void> {
+  addTasks(tasks: readonly AnyTask[], key: RequestKey): Promise<void> {
     return this.#request("addTasks", tasks.map((task) => this.#plain(task)), key);
   }
 
-  addBatch({ tasks, callbacks = {}, fields }: Content, key: string): Promise<Batch> {
+  addBatch({ tasks, callbacks = {}, fields }: Content, key: RequestKey): Promise<Batch> {
     const called = Object.fromEntries(Object.entries(callbacks).map(([when, task]) => [when, task && this.#plain(task)]));
     return this.#request("addBatch", { tasks: tasks.map((task) => this.#plain(task)), callbacks: called, fields }, key);
   }
 
-  results(cursor: string | undefined): ReturnType<Link["results"]> {
-    return this.#request("results", cursor);
+  results(cursor: string | undefined, options: BatchResultOptions): ReturnType<Link["results"]> {
+    return this.#request("results", cursor, options);
   }
 
   receive(answer: LinkAnswer): void {

@@ -6,6 +6,7 @@ import { type Job, type NewArtifact, storedResult } from "../handlers.js";
 import { jobCalls, type Link, LINK, type LinkedJob, LOG } from "../job-calls.js";
 import { lineOf, type Lines } from "../logs.js";
 import type { Middleware } from "../middleware.js";
+import { guarded } from "../missing-results.js";
 import { detailsOf, withDetails, withType } from "../stacks.js";
 import { dateOf, type TaskRecord, taskPath, traceOf } from "../task.js";
 import { TIMER_MAX_MS } from "../time.js";
@@ -177,7 +178,7 @@ export class Attempt {
       createdAt: new Date(task.createdAt),
       labels: task.labels ?? {},
       batchId: task.batchId,
-      dependsOn: task.dependsOn ?? [],
+      dependsOn: task.dependsOn?.map(guarded) ?? [],
       scheduleId: task.scheduleId,
       scheduledFor: dateOf(task.scheduledFor),
       trace: traceOf(task),

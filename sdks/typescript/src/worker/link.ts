@@ -1,13 +1,14 @@
 /** The requests with which a handler saves its state and uses its batch. */
-import { type AnyTask, BatchRequests, type Content, withMember } from "../api/batch-requests.js";
-import { type Batch, RESULTS_PAGE } from "../api/batches.js";
+import { type AnyTask, BatchRequests, type Content, withMember, type Written } from "../api/batch-requests.js";
+import { type Batch, type BatchResultOptions, resultsQuery } from "../api/batches.js";
 import { pathOf, Routes } from "../api/routes.js";
 import type { Calls } from "../calls.js";
 import { CodeqError } from "../errors.js";
-import type { Link } from "../job-calls.js";
+import type { Link, RequestKey } from "../job-calls.js";
 import { type JsonSettings, stringify } from "../json.js";
 import type { Middleware } from "../middleware.js";
 import { type TaskRecord, taskPath } from "../task.js";
+import { Occurrences } from "./occurrences.js";
 
 export class ServerLink implements Link {
   readonly state = new Map<string, string>();
@@ -16,6 +17,7 @@ export class ServerLink implements Link {
   readonly #task: TaskRecord;
   readonly #routes: Routes;
   readonly #requests: BatchRequests;
+  readonly #occurrences = new Occurrences();
 
   constructor(calls: Calls, middleware: readonly Middleware[], task: TaskRecord) {
     const { hasBigints, isStrict } = calls.settings;
@@ -32,20 +34,22 @@ export class ServerLink implements Link {
     this.state.set(name, json);
   }
 
-  async addTasks(tasks: readonly AnyTask[], key: string): Promise<void> {
+  async addTasks(tasks: readonly AnyTask[], { key, isGiven }: RequestKey): Promise<void> {
     const { id, leaseToken } = this.#task;
-    await this.#requests.send({ path: `${taskPath(id)}/children`, tasks, fields: { leaseToken, key } });
+    const mark = isGiven ? undefined : (written: readonly Written[]) => this.#occurrences.mark(key, written);
+    await this.#requests.send({ path: `${taskPath(id)}/children`, tasks, fields: { leaseToken, key }, mark });
   }
 
-  async addBatch(batch: Content, key: string): Promise<Batch> {
+  async addBatch(batch: Content, { key, isGiven, batchKey }: RequestKey): Promise<Batch> {
     const { id, leaseToken } = this.#task;
-    const wrap = (json: string): string => withMember(JSON.stringify({ leaseToken, key }), "batch", json);
-    return this.#requests.send({ ...batch, path: `${taskPath(id)}/children`, wrap });
+    const wrap = (json: string): string => withMember(JSON.stringify({ leaseToken, key, batchKey }), "batch", json);
+    const mark = isGiven ? undefined : (written: readonly Written[]) => new Occurrences().mark(key, written);
+    return this.#requests.send({ ...batch, path: `${taskPath(id)}/children`, wrap, mark });
   }
 
-  async results(cursor: string | undefined): ReturnType<Link["results"]> {
+  async results(cursor: string | undefined, options: BatchResultOptions): ReturnType<Link["results"]> {
     const { id, batchId } = this.#task;
     if (batchId === undefined) throw new CodeqError("not_in_batch", `task ${id} belongs to no batch`);
-    return this.#routes.get(pathOf("batches", batchId, "results"), { ...RESULTS_PAGE, cursor });
+    return this.#routes.get(pathOf("batches", batchId, "results"), { ...resultsQuery(options), cursor });
   }
 }

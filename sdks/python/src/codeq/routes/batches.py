@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import secrets
-from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
@@ -12,13 +12,14 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from ..calls import Flow
 from ..convert import unwrapped
 from ..creation import surrounded
+from ..errors import MissingResult
 from ..hooks import Creation
-from ..options import NewTask, seconds
+from ..options import NewTask, SavedState
 from ..parts import Part, asplit, split
 from ..task import ServerWarning
 from .base import Listing, Routes, both, named, path, read
 from .filter import CURRENT, parameters
-from .operations import Operation, start
+from .operations import Operation, redrive_members, start
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -35,13 +36,14 @@ class BatchCounts:
     """The numbers of tasks in a batch."""
 
     waiting: int
-    """Tasks that wait for other tasks."""
+    """Tasks that wait for other tasks, or for room in their queues."""
     active: int
     """Tasks that are in their queues, or that workers hold."""
     completed: int
     failed: int
     dead: int
     cancelled: int
+    skipped: int = 0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,6 +53,27 @@ class BatchCallback:
     when: str
     """`ended`, `succeeded` or `died`."""
     task_id: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class BatchCallbackState:
+    """A callback task, whether it has started or not."""
+
+    when: str
+    queue: str = named("command")
+    state: str
+    """`WAITING`, `ACTIVE`, or the state in which it has ended."""
+    task_id: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class BatchHold:
+    """Tasks of a batch that wait for room in a queue."""
+
+    queue: str = named("command")
+    limit: str
+    """`maxPending`, `maxTasks` or `maxBytes`."""
+    tasks: int
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,6 +93,11 @@ class Batch:
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
     parent_id: str | None = None
     """The batch in which this one counts as a task."""
+    callbacks: tuple[BatchCallbackState, ...] = ()
+    held_by: tuple[BatchHold, ...] = ()
+    final_task: int | None = None
+    """The number of the task whose result is that of the batch."""
+    finished_at: datetime | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -87,6 +115,19 @@ class BatchMember:
     depends_on_all: bool = False
     child_batch_id: str | None = None
     """Set if it is a child batch."""
+    queue: str | None = named("command", default=None)
+    parent: int | None = None
+    """The number of the task that has added it."""
+    held_by: str | None = None
+    """The limit at which it waits for room."""
+    error: str | None = None
+    skipped: bool = False
+    """Whether the batch continues without it. Its state is `CANCELLED`."""
+    outdated: bool = False
+    """Whether its inputs have changed since its start."""
+    reruns: int = 0
+    started_at: datetime | None = None
+    finished_at: datetime | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -99,15 +140,28 @@ class BatchResult:
     name: str | None = None
     task_id: str | None = None
     child_batch_id: str | None = None
-    """Set if it is a child batch, which has no result."""
+    """Set if it is a child batch, which has a result only with `children=True`."""
     result: Any = None
     """The result of a completed task as the server stores it: an object."""
     result_omitted: bool = False
     """Whether the task has completed, but the server no longer keeps its result."""
+    no_result: bool = False
+    """Whether it is a child batch that has succeeded without a final task."""
+    error: str | None = None
+    skipped: bool = False
+    """Whether the batch continues without it. Its state is `CANCELLED`."""
 
     @property
     def value(self) -> Any:
-        """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint."""
+        """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint.
+
+        Raises `MissingResult` if the task was skipped or its result is missing. After a failure, it is `None`.
+        """
+        if self.skipped or self.no_result:
+            why = "it was skipped" if self.skipped else "it is a child batch without a final task"
+            raise MissingResult(f"task number {self.number} of the batch has no result: {why}")
+        if self.result_omitted:
+            raise MissingResult(f"the server no longer keeps the result of task number {self.number} of the batch")
         return unwrapped(self.result)
 
 
@@ -151,7 +205,12 @@ class Batches(Routes):
 
     def _with_tasks(self, route: str, tasks: Iterable[NewTask], members: dict[str, object], key: str | None) -> Flow[Batch]:
         headers = {"Idempotency-Key": key or secrets.token_hex(16)}
-        return send_tasks(self, route, tasks, lambda listed: {"tasks": listed, **members}, headers)
+
+        def send(creation: Creation) -> Flow[Batch]:
+            body = {"tasks": [task.members(in_batch=True) for task in creation.tasks], **members}
+            return read(Batch, (yield from self._send("POST", route, body, headers=headers | creation.headers)))
+
+        return surrounded(self._app.middleware, list(tasks), send)
 
     def _get(self, batch: str) -> Flow[Batch]:
         """Reads a batch."""
@@ -168,18 +227,29 @@ class Batches(Routes):
         priority: int | None = None,
         delay: float | timedelta = 0,
         keep_attempts: bool = False,
+        saved_state: SavedState | None = None,
         rate: int | None = None,
         dry_run: bool = False,
     ) -> Flow[Operation]:
         """Starts to redrive the dead and failed tasks of a batch and of its descendants, `rate` tasks per second."""
-        members = {"priority": priority, "delaySeconds": seconds(delay), "attempts": "keep" if keep_attempts else "reset"}
+        members = redrive_members(delay, keep_attempts, saved_state, priority)
         return start(self, path("batches", batch, "redrive"), members, rate, dry_run)
+
+    def _rerun(self, batch: str, task: str | int) -> Flow[Batch]:
+        """Runs an ended task again, and then its dependents. `task` is its name or number."""
+        return read(Batch, (yield from self._send("POST", path("batches", batch, "rerun"), {"task": task}, is_idempotent=False)))
+
+    def _skip(self, batch: str, task: str | int) -> Flow[Batch]:
+        """Continues a batch without a task that waits or has not completed. `task` is its name or number."""
+        return read(Batch, (yield from self._send("POST", path("batches", batch, "skip"), {"task": task})))
 
     create, acreate = both(_create)
     add, aadd = both(_add)
     get, aget = both(_get)
     cancel, acancel = both(_cancel)
     redrive, aredrive = both(_redrive)
+    rerun, arerun = both(_rerun)
+    skip, askip = both(_skip)
 
     # Long lists
 
@@ -233,20 +303,26 @@ class Batches(Routes):
         search: str | None = None,
         labels: Mapping[str, str] | None = None,
         parent_id: str | None = None,
+        outermost: bool = False,
     ) -> Listing[Batch]:
         """Lists the batches that meet all conditions, the newest first. `search` is a part of the name, in any case."""
         given = {"state": state, "labels": labels}
         query = parameters({condition: value for condition, value in given.items() if value is not None})
-        query |= {"name": name, "search": search, "parentId": parent_id}
+        query |= {"name": name, "search": search, "parentId": parent_id, "outermost": "true" if outermost else None}
         return self._list(path("batches"), "batches", functools.partial(read, Batch), query, first_page=CURRENT)
 
     def tasks(self, batch: str) -> Listing[BatchMember]:
         """Lists the tasks of a batch in their order."""
         return self._list(path("batches", batch, "tasks"), "tasks", functools.partial(read, BatchMember))
 
-    def results(self, batch: str) -> Listing[BatchResult]:
-        """Lists the ended tasks of a batch in their order, except those with `after_all` and those that depend on one."""
-        return self._list(path("batches", batch, "results"), "results", functools.partial(read, BatchResult), {"limit": PAGE_MAX})
+    def results(self, batch: str, *, children: bool = False, final: bool = False) -> Listing[BatchResult]:
+        """Lists the ended tasks of a batch in their order.
+
+        `children` adds the results of child batches. `final` adds the tasks with `after_all` and those that depend on one.
+        """
+        include = ",".join(name for name, is_wanted in (("children", children), ("final", final)) if is_wanted)
+        query = {"limit": PAGE_MAX, "include": include or None}
+        return self._list(path("batches", batch, "results"), "results", functools.partial(read, BatchResult), query)
 
 
 class Upload:
@@ -278,19 +354,3 @@ def describe(
     callbacks = {"succeeded": succeeded, "died": died, "ended": ended}
     members = {"name": name, "labels": labels, "callbacks": {when: task.members() for when, task in callbacks.items() if task}}
     return {member: value for member, value in members.items() if value is not None}
-
-
-def send_tasks(
-    routes: Routes,
-    route: str,
-    tasks: Iterable[NewTask],
-    body: Callable[[object], Mapping[str, object]],
-    headers: Mapping[str, str] | None = None,
-) -> Flow[Batch]:
-    """Sends tasks of a batch inside the middleware. `body` returns the members of the request, given the list of tasks."""
-
-    def send(creation: Creation) -> Flow[Batch]:
-        members = body([task.members(in_batch=True) for task in creation.tasks])
-        return read(Batch, (yield from routes._send("POST", route, members, headers={**(headers or {}), **creation.headers})))
-
-    return surrounded(routes._app.middleware, list(tasks), send)

@@ -1,25 +1,35 @@
 """The tasks and batches that a running task adds to its own batch. Handlers use the methods of `Job`.
 
-The server performs a request once for each task and key. The default key is a digest of the tasks as the handler gave them,
-in any order. Unlike the body of the request, it does not depend on what middleware adds.
+The server recognises each child by its key or content. A request also has a key, by default a digest of the tasks as the
+handler gave them. Version 0.4 recognises only that, and its batches have recorded it, so it must not change.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
+import logging
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from ..calls import Flow
+from ..calls import Answer, Flow, Request
 from ..convert import dump_stable
+from ..creation import surrounded
+from ..errors import Error, Refused
+from ..hooks import Creation
+from ..occurrences import Occurrences, content_of
 from ..options import NewTask
 from ..parts import Part
 from ..task import Task
-from .base import Routes, path
-from .batches import Batch, BatchOptions, describe, send_tasks
+from .base import Routes, path, read
+from .batches import Batch, BatchOptions, describe
 
 if TYPE_CHECKING:
     from ..app import Codeq
+
+log = logging.getLogger("codeq")
+
+Members = dict[str, object]
 
 
 class Children(Routes):
@@ -28,28 +38,81 @@ class Children(Routes):
     def __init__(self, app: Codeq, parent: Task, key: str | None) -> None:
         """`parent` is the claimed task."""
         super().__init__(app)
-        self._route = path("tasks", parent.id, "children")
-        self._lease_token = parent.lease_token
-        self._key = key
+        self._parent, self._key = parent, key
         self._digest = hashlib.sha256()
         """Covers all parts so far, so equal parts of one list have different keys."""
 
-    def add(self, part: Part) -> Flow[None]:
-        """Adds the next part of a list."""
+    def add(self, part: Part, occurrences: Occurrences) -> Flow[None]:
+        """Adds the next part of a list. `occurrences` are those of the attempt."""
         if part.tasks:
-            members = {"leaseToken": self._lease_token, "key": self._key_of(part)}
-            yield from send_tasks(self, self._route, part.tasks, lambda tasks: {**members, "tasks": tasks})
+            yield from self._add(part, occurrences)
 
-    def add_batch(self, given: Iterable[NewTask], options: BatchOptions) -> Flow[Batch]:
+    def add_batch(self, given: Iterable[NewTask], options: BatchOptions, batch_key: str | None) -> Flow[Batch]:
         """Adds a child batch."""
         batch, listed = describe(**options), list(given)
-        self._digest.update(dump_stable(batch))
+        self._digest.update(dump_stable(batch if batch_key is None else [batch, batch_key]))
         whole = Part(tasks=listed, texts=[dump_stable(task.members(in_batch=True)) for task in listed])
-        members = {"leaseToken": self._lease_token, "key": self._key_of(whole)}
-        return send_tasks(self, self._route, listed, lambda tasks: {**members, "batch": {**batch, "tasks": tasks}})
+        return self._add(whole, Occurrences(), batch, batch_key)
 
     def _key_of(self, part: Part) -> str:
         if self._key is not None:
             return part.key(self._key)
         self._digest.update(b"[%b]" % b",".join(sorted(part.texts)))
         return self._digest.hexdigest()
+
+    def _add(self, part: Part, occurrences: Occurrences, batch: Members | None = None, batch_key: str | None = None) -> Flow[Batch]:
+        key, route = self._key_of(part), path("tasks", self._parent.id, "children") + "?redirect=false"
+        body = {"leaseToken": self._parent.lease_token, "key": key} | ({} if batch_key is None else {"batchKey": batch_key})
+
+        def send(creation: Creation) -> Flow[Batch]:
+            def request(tasks: list[Members]) -> Request:
+                content = {"tasks": tasks} if batch is None else {"batch": {**batch, "tasks": tasks}}
+                return Request("POST", route, dump_stable({**body, **content}), headers=creation.headers)
+
+            tasks = [task.members(in_batch=True) for task in creation.tasks]
+            marked = tasks if self._key is not None else self._marked(tasks, part, occurrences, key)
+            own_keys = sum("key" in task for task in tasks)
+            if sum("key" in task for task in marked) > own_keys:
+                answer = yield from self._with_fallback(request(marked), request(tasks))
+            else:
+                answer = yield from self._app._calls.call(request(marked))
+            return self._read(answer, has_keys=bool(self._key or batch_key or own_keys))
+
+        return surrounded(self._app.middleware, list(part.tasks), send)
+
+    def _marked(self, tasks: list[Members], part: Part, occurrences: Occurrences, key: str) -> list[Members]:
+        """Returns the tasks with what identifies them. One mark makes the server compare all tasks of a request."""
+        texts = [dump_stable(task) for task in tasks] if self._app.middleware else part.texts
+        given = part.texts if len(texts) == len(part.texts) else texts
+        contents, marked = [content_of(text) for text in given], list(tasks)
+        for place, number in enumerate(occurrences.of(key, contents)):
+            if "key" in tasks[place]:
+                continue
+            if texts[place] != given[place]:
+                # What middleware adds can differ between attempts.
+                marked[place] = {**tasks[place], "key": f"{contents[place]}#{number}"}
+            elif number or place == 0:
+                marked[place] = {**tasks[place], "occurrence": number}
+        return marked
+
+    def _with_fallback(self, keyed: Request, plain: Request) -> Flow[Answer]:
+        """Sends `plain` if a member of version 0.4 prevents `keyed`. The first call does not wait for the upgrade."""
+        for seconds in (0, None):
+            try:
+                return (yield from self._app._calls.call(keyed, seconds))
+            except Error as error:
+                field = error.problem.field if isinstance(error, Refused) else None
+                if error.code == "upgrade_in_progress" or (field or "").endswith("].key"):
+                    break
+                if seconds is None or isinstance(error, Refused):
+                    raise
+        return (yield from self._app._calls.call(plain))
+
+    def _read(self, answer: Answer, *, has_keys: bool) -> Batch:
+        """Returns the batch without the warnings about the SDK's own marks, and logs those about lost or doubled tasks."""
+        batch = read(Batch, answer.json())
+        kept = [each for each in batch.warnings if not each.field.endswith("occurrence") and (has_keys or each.field != "key")]
+        for warning in kept:
+            if warning.field in ("key", "tasks"):
+                log.warning("the children of task %s: %s", self._parent.id, warning.detail)
+        return dataclasses.replace(batch, warnings=tuple(kept))

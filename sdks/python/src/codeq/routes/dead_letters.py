@@ -8,19 +8,28 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from ..calls import Flow
-from ..options import seconds
+from ..options import SavedState
 from ..task import Task
 from .base import Listing, Routes, both, named, path, read, with_query
 from .filter import CURRENT, Filter, parameters
-from .operations import Operation, start
+from .operations import Operation, redrive_members, start
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
 @dataclass(frozen=True, kw_only=True)
+class ErrorVariant:
+    """The tasks of a group that have the same message."""
+
+    message: str
+    count: int
+    fingerprint: str
+
+
+@dataclass(frozen=True, kw_only=True)
 class DeadGroup:
-    """Dead letters of one queue with similar errors."""
+    """Dead letters of one queue with the same error."""
 
     queue: str = named("command")
     error: str
@@ -31,6 +40,14 @@ class DeadGroup:
     last_at: datetime
     sample_ids: tuple[str, ...]
     error_type: str | None = None
+    title: str | None = None
+    """The type and the message, with `<*>` where the messages differ."""
+    location: str | None = None
+    """The application's innermost frame."""
+    variants: tuple[ErrorVariant, ...] = ()
+    """Up to 10 messages, if they differ."""
+    other_count: int = 0
+    """The number of tasks with further messages."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,7 +71,7 @@ class DeadLetters(Routes):
         return self._list(path("dlq"), "tasks", Task.parse, query, first_page=CURRENT, on_progress=on_progress)
 
     def _groups(self, *, limit: int | None = None, **conditions: Unpack[Filter]) -> Flow[DeadGroups]:
-        """Returns the `limit` largest groups of dead letters."""
+        """Returns the `limit` largest groups of dead letters, or with `state="FAILED"` of failed tasks."""
         route = with_query(path("dlq", "groups"), parameters(conditions) | CURRENT | {"limit": limit})
         return read(DeadGroups, (yield from self._send("GET", route)))
 
@@ -63,16 +80,13 @@ class DeadLetters(Routes):
         *,
         delay: float | timedelta = 0,
         keep_attempts: bool = False,
+        saved_state: SavedState | None = None,
         rate: int | None = None,
         dry_run: bool = False,
         **conditions: Unpack[Filter],
     ) -> Flow[Operation]:
         """Starts to put dead letters back into their queues, `rate` tasks per second."""
-        members = {
-            "filter": parameters(conditions),
-            "delaySeconds": seconds(delay),
-            "attempts": "keep" if keep_attempts else "reset",
-        }
+        members = redrive_members(delay, keep_attempts, saved_state) | {"filter": parameters(conditions)}
         return start(self, path("dlq", "redrive"), members, rate, dry_run)
 
     def _purge(self, *, rate: int | None = None, dry_run: bool = False, **conditions: Unpack[Filter]) -> Flow[Operation]:

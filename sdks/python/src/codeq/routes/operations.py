@@ -4,11 +4,21 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
-from dataclasses import dataclass
-from datetime import datetime
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 
 from ..calls import Flow
+from ..options import SavedState, seconds
 from .base import Listing, Routes, both, named, path, read
+
+
+@dataclass(frozen=True, kw_only=True)
+class OperationHold:
+    """A limit at which a redrive waits for room."""
+
+    queue: str = named("command")
+    limit: str
+    """`maxPending`, `maxTasks` or `maxBytes`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,6 +39,19 @@ class Operation:
     error: str | None = None
     sample_ids: tuple[str, ...] = ()
     """Some of the tasks that a dry run has found."""
+    skipped_by: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """The skipped tasks by reason, such as `uniqueKey`."""
+    in_batches: int = 0
+    """The number of changed tasks that belong to a batch."""
+    held_by: tuple[OperationHold, ...] = ()
+
+
+def redrive_members(
+    delay: float | timedelta, keep_attempts: bool, saved_state: SavedState | None, priority: int | None = None
+) -> dict[str, object]:
+    """Returns the members that all redrives have."""
+    attempts = "keep" if keep_attempts else "reset"
+    return {"priority": priority, "delaySeconds": seconds(delay), "attempts": attempts, "savedState": saved_state}
 
 
 def start(routes: Routes, route: str, members: Mapping[str, object], rate: int | None, dry_run: bool) -> Flow[Operation]:

@@ -13,7 +13,7 @@ from urllib.parse import quote, urlsplit
 
 from ..calls import Attempt, Flow, Missed, Pause, Request, pause
 from ..errors import Error, Problem, Refused, Unavailable
-from ..options import seconds
+from ..options import SavedState, seconds
 from ..task import Task
 from . import operations
 from .base import Listing, Routes, both, named, path, read, write
@@ -147,10 +147,11 @@ class Tasks(Routes):
         run_at: datetime | None = None,
         max_attempts: int | None = None,
         webhook: str | None = None,
+        saved_state: SavedState | None = None,
     ) -> Flow[Task]:
         """Changes a waiting or dead task."""
         members = {"payload": payload, "priority": priority, "maxAttempts": max_attempts, "webhook": webhook}
-        members |= {"delaySeconds": None if delay is None else seconds(delay), "runAt": write(run_at)}
+        members |= {"delaySeconds": None if delay is None else seconds(delay), "runAt": write(run_at), "savedState": saved_state}
         return Task.parse((yield from self._send("PATCH", path("tasks", task), members)))
 
     def _redrive(
@@ -161,11 +162,28 @@ class Tasks(Routes):
         priority: int | None = None,
         delay: float | timedelta = 0,
         keep_attempts: bool = False,
+        saved_state: SavedState | None = None,
     ) -> Flow[Task]:
         """Puts a task that has ended back into its queue."""
-        members = {"payload": payload, "priority": priority, "delaySeconds": seconds(delay)}
-        members["attempts"] = "keep" if keep_attempts else "reset"
+        members = operations.redrive_members(delay, keep_attempts, saved_state, priority) | {"payload": payload}
         return Task.parse((yield from self._send("POST", path("tasks", task, "redrive"), members, is_idempotent=False)))
+
+    def _retry_many(
+        self,
+        *,
+        delay: float | timedelta = 0,
+        keep_attempts: bool = False,
+        saved_state: SavedState | None = None,
+        rate: int | None = None,
+        dry_run: bool = False,
+        **conditions: Unpack[Filter],
+    ) -> Flow[operations.Operation]:
+        """Starts to retry the dead and failed tasks that meet the conditions, `rate` tasks per second.
+
+        `state` can also select cancelled tasks, and delayed ones, which then run now.
+        """
+        members = operations.redrive_members(delay, keep_attempts, saved_state) | {"filter": parameters(conditions)}
+        return operations.start(self, path("tasks", "retry"), members, rate, dry_run)
 
     def _artifact(self, task: str, name: str) -> Flow[bytes]:
         """Downloads a file of a result whose content the server stores."""
@@ -201,6 +219,7 @@ class Tasks(Routes):
     cancel_many, acancel_many = both(_cancel_many)
     edit, aedit = both(_edit)
     redrive, aredrive = both(_redrive)
+    retry_many, aretry_many = both(_retry_many)
     artifact, aartifact = both(_artifact)
     logs, alogs = both(_logs)
     drain_worker, adrain_worker = both(_drain_worker)

@@ -38,6 +38,11 @@ public final class BatchFilter {
         return add("parentId", List.of(id));
     }
 
+    /** Leaves out child batches. */
+    public BatchFilter outermost() {
+        return add("outermost", List.of(true));
+    }
+
     private BatchFilter add(String name, List<?> values) {
         conditions.add(name, values);
         return this;

@@ -42,10 +42,26 @@ public final class BatchResult {
         return data.resultOmitted();
     }
 
+    /** Returns the error of a task that has not completed, or null. */
+    public String error() {
+        return data.error();
+    }
+
+    /** Returns whether the batch continues without the task. Its state is {@link TaskState#CANCELLED}. */
+    public boolean isSkipped() {
+        return data.skipped();
+    }
+
+    /** Returns whether it is a child batch that has succeeded without a final task. */
+    public boolean hasNoResult() {
+        return data.noResult();
+    }
+
     /**
-     * Parses the result as {@link Task#result(Class)} does. Returns null for a child batch.
+     * Parses the result as {@link Task#result(Class)} does. Without {@link Batches.Include#CHILDREN}, it returns null
+     * for a child batch.
      *
-     * @throws CodeqException if the task has not completed or the result is omitted
+     * @throws CodeqException if the task has not completed or the result is missing
      */
     public <T> T result(Class<T> type) {
         return parse(type);
@@ -56,8 +72,11 @@ public final class BatchResult {
         return parse(type.type);
     }
 
-    private <T> T parse(Type type) {
-        if (state() != TaskState.COMPLETED) {
+    <T> T parse(Type type) {
+        if (isSkipped() || hasNoResult()) {
+            var why = isSkipped() ? "it was skipped" : "it is a child batch without a final task";
+            throw CodeqException.invalid("task number " + number() + " of the batch has no result: " + why);
+        } else if (state() != TaskState.COMPLETED) {
             throw CodeqException.invalid("task number " + number() + " of the batch has no result: it is " + data.state());
         } else if (isResultOmitted()) {
             throw CodeqException.invalid("the server no longer keeps the result of task number " + number() + " of the batch");

@@ -28,6 +28,7 @@ public final class BatchTask {
     private final List<Object> dependsOn = new ArrayList<>();
     private boolean dependsOnAll;
     private IfFailed ifFailed;
+    String key;
 
     private BatchTask(NewTask task) {
         this.task = task;
@@ -41,6 +42,12 @@ public final class BatchTask {
     /** Sets the name by which later tasks of the batch depend on this one. */
     public BatchTask name(String name) {
         this.name = name;
+        return this;
+    }
+
+    /** Identifies a task that a handler adds in all its attempts, in place of the content. */
+    public BatchTask key(String key) {
+        this.key = key;
         return this;
     }
 
@@ -76,7 +83,7 @@ public final class BatchTask {
         var wire = task.wire(codeq);
         wire.putAll(Wire.object(
                 "name", name, "dependsOn", dependsOn.isEmpty() ? null : dependsOn, "dependsOnAll", dependsOnAll ? true : null,
-                "ifFailed", text(ifFailed)));
+                "ifFailed", text(ifFailed), "key", key));
         return new Json.Raw(Client.writeBody(wire));
     }
 

@@ -2,7 +2,9 @@ package codeq;
 
 import java.time.Instant;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /** Creates and reads batches of tasks with dependencies and callbacks; see {@link Codeq#batches}. */
@@ -15,23 +17,59 @@ public final class Batches {
 
     /**
      * A batch as a server returned it. {@code called} contains the callback tasks that it has started. {@code parentId}
-     * is the batch in which this one counts as a task. It can be null, as can {@code name}.
+     * is the batch in which this one counts as a task. It can be null, as can {@code name}, {@code finishedAt} and
+     * {@code finalTask}, the number of the task whose result is that of the batch.
      */
     public record Batch(
             @WireName("batchId") String id, String name, Map<String, String> labels, String parentId, BatchState state, boolean sealed,
-            boolean cancelled, Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings) {
-        /** Replaces absent labels and warnings with empty ones. */
+            boolean cancelled, Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings,
+            List<CallbackState> callbacks, List<Hold> heldBy, Integer finalTask, Instant finishedAt) {
+        /** Replaces absent labels and lists with empty ones. */
         public Batch {
             labels = labels == null ? Map.of() : labels;
             warnings = Wire.list(warnings);
+            callbacks = Wire.list(callbacks);
+            heldBy = Wire.list(heldBy);
+        }
+
+        /** Creates a batch with the components of version 0.4. */
+        public Batch(
+                String id, String name, Map<String, String> labels, String parentId, BatchState state, boolean sealed, boolean cancelled,
+                Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings) {
+            this(id, name, labels, parentId, state, sealed, cancelled, counts, called, createdAt, warnings, null, null, null, null);
+        }
+
+        Batch withWarnings(List<ServerWarning> kept) {
+            return new Batch(
+                    id, name, labels, parentId, state, sealed, cancelled, counts, called, createdAt, kept, callbacks, heldBy, finalTask,
+                    finishedAt);
         }
     }
 
+    /** Tasks that wait for room in a queue. {@code limit} is {@code maxPending}, {@code maxTasks} or {@code maxBytes}. */
+    public record Hold(@WireName("command") String queue, String limit, long tasks) {}
+
+    /** A callback task, whether it has started or not. {@code state} is that of a {@link Member}. */
+    public record CallbackState(String when, @WireName("command") String queue, String state, String taskId) {}
+
+    /** What {@link #resultsWith} adds. */
+    public enum Include {
+        /** The results of child batches. */
+        CHILDREN,
+        /** The tasks with {@link BatchTask#dependsOnAll} and their dependents. */
+        FINAL
+    }
+
     /**
-     * The numbers of tasks in a batch. Waiting tasks wait for others, and active ones are in their queues or with
-     * workers.
+     * The numbers of tasks in a batch. Waiting tasks wait for others or for room, and active ones are in their queues
+     * or with workers.
      */
-    public record Counts(int waiting, int active, int completed, int failed, int dead, int cancelled) {}
+    public record Counts(int waiting, int active, int completed, int failed, int dead, int cancelled, int skipped) {
+        /** Creates counts without skipped tasks. */
+        public Counts(int waiting, int active, int completed, int failed, int dead, int cancelled) {
+            this(waiting, active, completed, failed, dead, cancelled, 0);
+        }
+    }
 
     /** A callback task. {@code when} is {@code ended}, {@code succeeded} or {@code died}. */
     public record Callback(String when, String taskId) {}
@@ -39,13 +77,22 @@ public final class Batches {
     /**
      * A task of a batch. {@code state} is {@code WAITING}, {@code ACTIVE}, or the state in which the task has ended.
      * {@code taskId} is null until the task is in its queue. A child batch has {@code childBatchId} instead.
-     * {@code dependsOn} contains the numbers of other members.
+     * {@code dependsOn} contains the numbers of other members, and {@code parent} that of the task that has added it.
+     * {@code heldBy} is the limit at which it waits for room. It is {@code outdated} if its inputs have changed.
      */
     public record Member(
-            int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll) {
+            int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll,
+            @WireName("command") String queue, Integer parent, String heldBy, String error, boolean skipped, boolean outdated, int reruns,
+            Instant startedAt, Instant finishedAt) {
         /** Replaces absent dependencies with an empty list. */
         public Member {
             dependsOn = Wire.list(dependsOn);
+        }
+
+        /** Creates a member with the components of version 0.4. */
+        public Member(
+                int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll) {
+            this(number, name, state, taskId, childBatchId, dependsOn, dependsOnAll, null, null, null, null, false, false, 0, null, null);
         }
     }
 
@@ -107,6 +154,26 @@ public final class Batches {
         return new BulkOperation.Plan(codeq, PATH + Call.segment(id) + "/redrive", TaskFilter.all(), null);
     }
 
+    /** Runs the ended task with this name again, and then its dependents. */
+    public Batch rerun(String id, String name) {
+        return codeq.send(Call.post(PATH + Call.segment(id) + "/rerun", Map.of("task", name)).once(), Batch.class);
+    }
+
+    /** Runs the ended task with this number again, and then its dependents. */
+    public Batch rerun(String id, int number) {
+        return codeq.send(Call.post(PATH + Call.segment(id) + "/rerun", Map.of("task", number)).once(), Batch.class);
+    }
+
+    /** Continues a batch without the task with this name, which waits or has not completed. */
+    public Batch skip(String id, String name) {
+        return codeq.send(Call.post(PATH + Call.segment(id) + "/skip", Map.of("task", name)), Batch.class);
+    }
+
+    /** Continues a batch without the task with this number, which waits or has not completed. */
+    public Batch skip(String id, int number) {
+        return codeq.send(Call.post(PATH + Call.segment(id) + "/skip", Map.of("task", number)), Batch.class);
+    }
+
     /** Lists batches, the newest first. */
     public ListPage<Batch> list(BatchFilter filter) {
         return ListPage.read(codeq, PATH, filter.conditions.parameters(), Call.CURRENT, Page.class, Page::batches);
@@ -127,7 +194,14 @@ public final class Batches {
      * dependents.
      */
     public ListPage<BatchResult> results(String id) {
-        return ListPage.read(codeq, PATH + Call.segment(id) + "/results", Map.of("limit", PAGE_ITEMS), Page.class,
+        return resultsWith(id);
+    }
+
+    /** Lists {@link #results} with further ones. */
+    public ListPage<BatchResult> resultsWith(String id, Include... more) {
+        var include = Stream.of(more).map(each -> each.name().toLowerCase(Locale.ROOT)).collect(Collectors.joining(","));
+        var query = Wire.object("limit", PAGE_ITEMS, "include", include.isEmpty() ? null : include);
+        return ListPage.read(codeq, PATH + Call.segment(id) + "/results", query, Page.class,
                 page -> page.results().stream().map(data -> new BatchResult(codeq, data)).toList());
     }
 

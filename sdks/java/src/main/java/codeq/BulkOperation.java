@@ -13,16 +13,29 @@ public final class BulkOperation {
 
     /**
      * The progress of an operation. {@code state} is {@code RUNNING}, {@code STOPPED}, {@code SUCCEEDED} or
-     * {@code FAILED}. Each processed task is changed or skipped.
+     * {@code FAILED}. Each processed task is changed or skipped; {@code skippedBy} has the reasons. {@code inBatches}
+     * counts the changed tasks that belong to a batch.
      */
     public record Status(
             @WireName("operationId") String id, String kind, String state, boolean dryRun, long processed, long changed, long skipped,
-            String error, List<ServerWarning> warnings) {
-        /** Replaces absent warnings with an empty list. */
+            String error, List<ServerWarning> warnings, Map<String, Long> skippedBy, long inBatches, List<Hold> heldBy) {
+        /** Replaces absent lists and reasons with empty ones. */
         public Status {
             warnings = Wire.list(warnings);
+            skippedBy = skippedBy == null ? Map.of() : skippedBy;
+            heldBy = Wire.list(heldBy);
+        }
+
+        /** Creates a status with the components of version 0.4. */
+        public Status(
+                String id, String kind, String state, boolean dryRun, long processed, long changed, long skipped, String error,
+                List<ServerWarning> warnings) {
+            this(id, kind, state, dryRun, processed, changed, skipped, error, warnings, null, 0, null);
         }
     }
+
+    /** A limit at which a redrive waits for room: {@code maxPending}, {@code maxTasks} or {@code maxBytes}. */
+    public record Hold(@WireName("command") String queue, String limit) {}
 
     /** An operation that has no effect before {@link #start}. */
     public static final class Plan {
@@ -64,8 +77,13 @@ public final class BulkOperation {
             return ofRedrive("priority", priority);
         }
 
+        /** Keeps or clears the saved state of the tasks that a redrive returns to their queues. */
+        public Plan savedState(SavedStateRule rule) {
+            return ofRedrive("savedState", rule.wire());
+        }
+
         private Plan ofRedrive(String field, Object value) {
-            if (!path.endsWith("/redrive")) {
+            if (!path.endsWith("/redrive") && !path.endsWith("/retry")) {
                 throw CodeqException.invalid("only a redrive has the option " + field);
             }
             body.put(field, value);

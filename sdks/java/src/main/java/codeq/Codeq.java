@@ -297,6 +297,14 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         return new BulkOperation.Plan(this, Call.TASKS + "/cancel", filter, null);
     }
 
+    /**
+     * Prepares an operation that retries dead and failed tasks. {@link TaskFilter#states} can also select cancelled
+     * tasks, and delayed ones, which then run now.
+     */
+    public BulkOperation.Plan retryAll(TaskFilter filter) {
+        return new BulkOperation.Plan(this, Call.TASKS + "/retry", filter, null);
+    }
+
     /** Returns the operation with an id. */
     public BulkOperation operation(String id) {
         return BulkOperation.read(this, id);

@@ -46,6 +46,8 @@ public final class Job {
     private final List<Map<String, Object>> artifacts = new ArrayList<>();
     /** Null until the handler uses it. */
     private SavedState savedState;
+    /** Null until the handler adds one. */
+    private Children children;
     /** Null until the first line. */
     private LogSender.Log log;
     private boolean isLogClosed;
@@ -111,10 +113,8 @@ public final class Job {
     /**
      * Adds tasks to the batch of this task, even if it is sealed.
      *
-     * <p>The same tasks are added only once, however many calls and attempts of this task pass them. They must
-     * therefore not contain the current time, random values or a set without a fixed order; see
-     * {@link #addTasks(String, List)}. More than 10,000 tasks or 4 MiB need several requests, and must then also have
-     * the same order in each attempt.
+     * <p>A later attempt adds only the tasks that are new. Equal calls have one effect. A task that contains the time,
+     * a random value or a set without a fixed order needs a {@link BatchTask#key}.
      *
      * @throws CodeqException with the code {@link CodeqException#NOT_IN_BATCH} if this task has no batch
      */
@@ -123,27 +123,45 @@ public final class Job {
     }
 
     /**
-     * Adds tasks that can differ between attempts. Only the first call of this task with a key has an effect. The key
+     * Adds tasks with a key for the whole call. Only the first call of this task with a key has an effect. The key
      * has at most 120 bytes.
      */
     public void addTasks(String key, List<BatchTask> tasks) {
-        new Children(task).addTasks(key, tasks);
+        children().addTasks(key, tasks);
     }
 
     /**
      * Creates a child batch, which counts as one task in the batch of this task. It cannot be open. As with
      * {@link #addTasks(List)}, this task creates it only once: for each {@link NewBatch#key}, or else for each content.
+     * Without a key, a later attempt that has all its tasks and more extends it.
      */
     public Batches.Batch addBatch(NewBatch batch) {
-        return new Children(task).addBatch(batch);
+        return children().addBatch(null, batch);
+    }
+
+    /** Creates the child batch that {@code batchKey} identifies. A later call adds the tasks that it lacks. */
+    public Batches.Batch addOrExtendBatch(String batchKey, NewBatch batch) {
+        return children().addBatch(batchKey, batch);
+    }
+
+    private synchronized Children children() {
+        if (children == null) {
+            children = new Children(task);
+        }
+        return children;
     }
 
     /** Returns {@link Batches#results} of the batch of this task, and reads their pages as they are needed. */
     public Stream<BatchResult> batchResults() {
+        return batchResultsWith();
+    }
+
+    /** Returns {@link Batches#resultsWith} of the batch of this task. */
+    public Stream<BatchResult> batchResultsWith(Batches.Include... more) {
         if (task.batchId() == null) {
             throw new CodeqException(CodeqException.NOT_IN_BATCH, "task " + id() + " belongs to no batch", true, null);
         }
-        return task.codeq.batches().results(task.batchId()).all();
+        return task.codeq.batches().resultsWith(task.batchId(), more).all();
     }
 
     /** Returns the value that this attempt or an earlier one has saved under a name, unless that is null. */

@@ -18,14 +18,16 @@ final class MemoryBatches {
     private final Map<String, MemoryBatch> applied = new HashMap<>();
     /** Puts a task into its queue. */
     private final Consumer<MemoryTask> store;
+    private final MemoryOptions options;
 
     private record TasksBody(List<Json.Raw> tasks, boolean seal) {}
 
     /** The SDK sends each such request with a key. */
     record ChildrenBody(String leaseToken, String key, List<Json.Raw> tasks, Json.Raw batch) {}
 
-    MemoryBatches(Consumer<MemoryTask> store) {
+    MemoryBatches(Consumer<MemoryTask> store, MemoryOptions options) {
         this.store = store;
+        this.options = options;
     }
 
     /** Starts the tasks that need not wait any longer. */
@@ -49,6 +51,9 @@ final class MemoryBatches {
         if (batch == null) {
             return MemoryReply.refuse(404, "batch_not_found", "there is no batch " + path.group(1));
         }
+        if (request.path().contains("include=")) {
+            options.ignore("the option include of results");
+        }
         return switch (request.method() + (path.group(2) == null ? "" : path.group(2))) {
             case "GET" -> new MemoryReply(200, batch.answer());
             case "GET/results" -> new MemoryReply(200, Map.of("results", batch.results()));
@@ -65,6 +70,9 @@ final class MemoryBatches {
         }
         var batch = find(parent.batchId);
         var key = parent.id + " " + body.key();
+        if (parent.attempts > 1 && !applied.containsKey(key)) {
+            options.ignore("the recognition of single children in a retry");
+        }
         return once(key, () -> body.batch() == null ? add(key, batch, body.tasks()) : create(key, body.batch().text(), batch));
     }
 

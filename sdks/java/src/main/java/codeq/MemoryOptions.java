@@ -14,7 +14,7 @@ final class MemoryOptions {
             "attemptTimeoutSeconds", "name", "dependsOn", "dependsOnAll", "ifFailed", "open", "seal", "key",
             "commands", "count", "leaseSeconds", "waitSeconds", "order", "instance", "taskId", "leaseToken",
             "extendSeconds", "progress", "progressText", "state", "text", "offset", "reason", "force",
-            "status", "result", "error", "errorType", "errorStack", "retryable");
+            "status", "result", "error", "errorType", "errorStack", "retryable", "occurrence");
     /** The members that contain further options. */
     private static final Set<String> NESTED =
             Set.of("tasks", "results", "heartbeats", "batch", "callbacks", "ended", "succeeded", "died");
@@ -27,7 +27,11 @@ final class MemoryOptions {
         if (json.startsWith("[")) {
             List.of(StandardJson.INSTANCE.read(json, Json.Raw[].class)).forEach(item -> check(item.text()));
         } else if (json.startsWith("{")) {
-            ((Map<?, ?>) StandardJson.INSTANCE.readGeneric(json, MEMBERS.type)).forEach((name, value) -> {
+            var members = (Map<?, ?>) StandardJson.INSTANCE.readGeneric(json, MEMBERS.type);
+            if (members.containsKey("command") && members.containsKey("key")) {
+                ignore("the key of a child");
+            }
+            members.forEach((name, value) -> {
                 boolean isNoDelay = name.equals("delaySeconds") && String.valueOf(value).equals("0.0");
                 if (NESTED.contains(name)) {
                     check(String.valueOf(value));

@@ -30,7 +30,7 @@ final class MemoryServer implements Transport {
     private final Map<String, MemoryTask> bound = new HashMap<>();
     private final MemoryKeys keys = new MemoryKeys();
     private final MemoryOptions options = new MemoryOptions();
-    private final MemoryBatches batches = new MemoryBatches(this::store);
+    private final MemoryBatches batches = new MemoryBatches(this::store, options);
     /** The tasks that workers can claim, by priority and then in the order in which they became ready. */
     private final List<MemoryTask> ready = new ArrayList<>();
     /** The queues from which a worker has claimed tasks. */
@@ -111,7 +111,7 @@ final class MemoryServer implements Transport {
                 return all(read(request, OutcomesBody.class).results().stream().map(this::settle).map(MemoryReply::body).toList());
             default:
                 var matcher = PATH.matcher(path);
-                if (!matcher.matches() || request.method().equals("PATCH") || path.equals(Call.TASKS + "/cancel")) {
+                if (!matcher.matches() || request.method().equals("PATCH") || path.matches(Call.TASKS + "/(cancel|retry)")) {
                     return noRoute(path);
                 }
                 return answer(request, matcher);

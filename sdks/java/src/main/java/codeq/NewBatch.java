@@ -12,7 +12,7 @@ import java.util.stream.Stream;
  * The tasks cannot have idempotency keys.
  */
 public final class NewBatch {
-    private final List<BatchTask> tasks = new ArrayList<>();
+    final List<BatchTask> tasks = new ArrayList<>();
     private final Map<String, String> labels = new TreeMap<>();
     private final Map<String, NewTask> callbacks = new LinkedHashMap<>();
     private String name;

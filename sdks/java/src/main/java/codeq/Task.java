@@ -46,12 +46,25 @@ public final class Task {
     /** Logs, the oldest first. {@code omittedLogs} is the number of older ones that the server no longer keeps. */
     public record Logs(List<Log> logs, int omittedLogs) {}
 
+    /**
+     * What a task waits for in its batch, where it has {@code name}: room at {@code limit}, or if that is null, other
+     * tasks. {@code dependsOn} contains their references.
+     */
+    public record Waiting(String name, String limit, List<String> dependsOn, boolean dependsOnAll) {
+        /** Replaces absent dependencies with an empty list. */
+        public Waiting {
+            dependsOn = Wire.list(dependsOn);
+        }
+    }
+
     /** An ended task on which another task of its batch depends. */
     public static final class Dependency {
         private final Codeq codeq;
+        private final String batchId;
         private final Wire.DependencyData data;
 
-        private Dependency(Codeq codeq, Wire.DependencyData data) {
+        private Dependency(Codeq codeq, String batchId, Wire.DependencyData data) {
+            this.batchId = batchId;
             this.codeq = codeq;
             this.data = data;
         }
@@ -73,6 +86,21 @@ public final class Task {
             return "".equals(data.taskId()) ? null : data.taskId();
         }
 
+        /** Returns the error of a task that has not completed, or null. */
+        public String error() {
+            return data.error();
+        }
+
+        /** Returns whether the batch continues without the task. Its state is {@link TaskState#CANCELLED}. */
+        public boolean isSkipped() {
+            return data.skipped();
+        }
+
+        /** Returns the child batch whose failure has started {@link NewBatch#whenDied}, or null. */
+        public String childBatchId() {
+            return data.childBatchId();
+        }
+
         /**
          * Parses its result as {@link Task#result(Class)} does. If the result is too large to be included, reads it
          * from the server.
@@ -90,9 +118,19 @@ public final class Task {
 
         private <T> T parse(Type type) {
             if (state() != TaskState.COMPLETED) {
-                throw CodeqException.invalid("the dependency \"" + name() + "\" has no result: it is " + data.state());
+                var why = isSkipped() ? "it was skipped" : "it is " + data.state();
+                throw CodeqException.invalid("the dependency \"" + name() + "\" has no result: " + why);
             }
-            return new Values(codeq, taskId()).result(data.resultOmitted() ? codeq.await(taskId(), null).result : data.result(), type);
+            try {
+                return new Values(codeq, taskId()).result(data.resultOmitted() ? codeq.await(taskId(), null).result : data.result(), type);
+            } catch (CodeqException failure) {
+                if (!failure.code().equals(CodeqException.TASK_NOT_FOUND)) {
+                    throw failure;
+                }
+                // The batch keeps a result for longer than its task.
+                var kept = codeq.batches().resultsWith(batchId, Batches.Include.FINAL).all();
+                return kept.filter(each -> taskId().equals(each.taskId())).findFirst().orElseThrow(() -> failure).parse(type);
+            }
         }
     }
 
@@ -248,9 +286,19 @@ public final class Task {
         return data.batchId();
     }
 
+    /** Returns the task that has added this one to its batch, or null. */
+    public String parentTaskId() {
+        return data.parentTaskId();
+    }
+
+    /** Returns what a task in the state {@link TaskState#WAITING} waits for, or null. */
+    public Waiting waiting() {
+        return data.waiting();
+    }
+
     /** Returns the tasks of the batch for which this one has waited. */
     public List<Dependency> dependsOn() {
-        return Wire.list(data.dependsOn()).stream().map(earlier -> new Dependency(codeq, earlier)).toList();
+        return Wire.list(data.dependsOn()).stream().map(earlier -> new Dependency(codeq, batchId(), earlier)).toList();
     }
 
     /** Returns the values that earlier attempts have saved; see {@link Job#saved}. */
@@ -408,6 +456,11 @@ public final class Task {
     /** Returns a dead letter, or another ended task, to its queue with new attempts. */
     public Task redrive() {
         return codeq.sendForTask(Call.post(Call.task(id(), "/redrive"), null).once());
+    }
+
+    /** Redrives the task with a rule for its saved state. */
+    public Task redrive(SavedStateRule rule) {
+        return codeq.sendForTask(Call.post(Call.task(id(), "/redrive"), Map.of("savedState", rule.wire())).once());
     }
 
     /** Prepares changes to a task that waits or is a dead letter. */

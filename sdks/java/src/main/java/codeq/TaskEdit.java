@@ -39,6 +39,11 @@ public final class TaskEdit {
         return set("webhook", url);
     }
 
+    /** Keeps or clears the saved state. */
+    public TaskEdit savedState(SavedStateRule rule) {
+        return set("savedState", rule.wire());
+    }
+
     /** Changes the task and returns it. */
     public Task apply() {
         return task.codeq.sendForTask(Call.write("PATCH", Call.task(task.id(), ""), changes));

@@ -20,7 +20,7 @@ public final class TaskFilter {
         return all().add("command", List.of(names));
     }
 
-    /** Selects states. This does not apply to dead letters. */
+    /** Selects states. This does not apply to dead letters, except to their groups. */
     public TaskFilter states(TaskState... states) {
         return add("state", List.of(states));
     }

@@ -17,7 +17,12 @@ public enum TaskState {
     /** The task is a dead letter: all its attempts failed. */
     DEAD,
     /** The task was cancelled. */
-    CANCELLED;
+    CANCELLED,
+    /**
+     * The task waits in its batch. A list has it only if the filter has this state. Its id is a reference, with which it
+     * can be read and awaited.
+     */
+    WAITING;
 
     /** Returns the state with a name of the API. */
     static TaskState of(String name) {
@@ -31,6 +36,6 @@ public enum TaskState {
 
     /** Returns whether a task in this state has ended. */
     public boolean hasEnded() {
-        return compareTo(COMPLETED) >= 0;
+        return compareTo(COMPLETED) >= 0 && this != WAITING;
     }
 }

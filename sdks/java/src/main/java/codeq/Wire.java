@@ -18,12 +18,15 @@ final class Wire {
             long leaseMs, String orderingKey, String fairnessKey, String webhook, double attemptTimeoutSeconds, String batchId,
             List<DependencyData> dependsOn, String scheduleId, Instant scheduledFor, String traceParent, String traceState,
             Json.Raw result, List<ServerWarning> warnings, String errorType, String errorStack, Map<String, Json.Raw> savedState,
-            boolean savedStateOmitted, String instance, boolean hasLogs, boolean redacted) {}
+            boolean savedStateOmitted, String instance, boolean hasLogs, boolean redacted, String parentTaskId, Task.Waiting waiting) {}
 
-    record DependencyData(String name, String state, String taskId, Json.Raw result, boolean resultOmitted) {}
+    record DependencyData(
+            String name, String state, String taskId, Json.Raw result, boolean resultOmitted, String error, boolean skipped,
+            String childBatchId) {}
 
     record BatchResultData(
-            int number, String name, String state, String taskId, String childBatchId, Json.Raw result, boolean resultOmitted) {}
+            int number, String name, String state, String taskId, String childBatchId, Json.Raw result, boolean resultOmitted,
+            boolean noResult, String error, boolean skipped) {}
 
     record History(List<Task.Change> entries) {}
 

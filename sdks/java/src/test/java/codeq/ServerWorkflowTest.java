@@ -1,12 +1,14 @@
 package codeq;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
@@ -57,6 +59,50 @@ class ServerWorkflowTest extends WorkflowTest {
         var task = repaired.get();
         assertEquals(List.of(7, 2), List.of(task.priority(), task.attempts()));
         assertEquals("1", task.savedState().get("page").text());
+    }
+
+    @Test
+    void addsOnlyNewChildrenInARetry() throws Exception {
+        var ran = new AtomicInteger();
+        var worker = codeq.worker().consume(queue + "-leaf", Object.class, payload -> ran.incrementAndGet());
+        var batch = run(new NewBatch().task(NewTask.of(queue, 0)), worker.consume(queue, Object.class, (payload, job) -> {
+            var rows = leaves(Stream.iterate(19 + job.attempt(), row -> row > 0, row -> row - 1).toArray());
+            job.addTasks(rows);
+            // The server takes this for the content of the first row, but both must run.
+            job.addTasks(leaves(1.0));
+            job.addTasks(leaves(Collections.nCopies(4 + job.attempt(), "x".repeat(900_000)).toArray()));
+            job.addTasks(List.of(leaves(-job.attempt()).get(0).key("time")));
+            var child = new NewBatch();
+            rows.forEach(child::task);
+            job.addBatch(child);
+            job.addOrExtendBatch("shifted", new NewBatch().task(rows.get(0)).task(rows.get(1)));
+            if (job.attempt() == 1) {
+                throw JobException.retry(Duration.ZERO, "the first attempt fails");
+            }
+        }));
+        assertEquals(21 + 1 + 6 + 1 + 21 + 3, ran.get());
+        var children = codeq.batches().resultsWith(batch.id(), Batches.Include.CHILDREN).all().filter(BatchResult::hasNoResult).toList();
+        assertEquals(2, children.size());
+        assertThrows(CodeqException.class, () -> children.get(0).result(Object.class));
+    }
+
+    @Test
+    void rerunsAndSkips() throws Exception {
+        var batches = codeq.batches();
+        var task = NewTask.of(queue, 0);
+        var tasks = new NewBatch().task(task).task(BatchTask.of(task).name("last").dependsOnAll());
+        var id = run(tasks, codeq.worker().consume(queue, Object.class, payload -> {
+            throw JobException.fail("no paper");
+        })).id();
+        var waiting = codeq.list(TaskFilter.all().batch(id).states(TaskState.WAITING)).all().toList().get(0);
+        assertEquals(List.of("last", false), List.of(waiting.waiting().name(), waiting.state().hasEnded()));
+        assertEquals(1, ServerTest.changed(codeq.retryAll(TaskFilter.all().batch(id)).savedState(SavedStateRule.CLEAR).dryRun()));
+        assertEquals(1, batches.skip(id, "last").counts().skipped());
+        var results = batches.resultsWith(id, Batches.Include.FINAL).items();
+        assertEquals("no paper", results.get(0).error());
+        assertTrue(assertThrows(CodeqException.class, () -> results.get(1).result(Object.class)).getMessage().contains("skipped"));
+        batches.rerun(id, results.get(0).number());
+        assertEquals(1, batches.tasks(id).items().get(0).reruns());
     }
 
     @Test

@@ -44,7 +44,7 @@ class WorkflowTest {
         return codeq.batches().get(ended.get());
     }
 
-    private List<BatchTask> leaves(Object... payloads) {
+    List<BatchTask> leaves(Object... payloads) {
         return Stream.of(payloads).map(payload -> BatchTask.of(NewTask.of(queue + "-leaf", payload))).toList();
     }
 
