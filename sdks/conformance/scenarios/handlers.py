@@ -38,8 +38,7 @@ def dependencies(run: Run) -> None:
 def kept_results(run: Run) -> None:
     """Passes the result of a dependency to a handler after the retention of its task has ended."""
     server, later = run.server, f"{run.queue}.later"
-    status, _ = request(server.url, "PUT", f"/v1/codeq/admin/topics/{run.queue}", {"retention": {"completedSeconds": 1}})
-    expect(status < 300, f"the policy has the status {status}")
+    server.patch(f"/v1/codeq/admin/topics/{run.queue}", {"retention": {"completedSeconds": 1}})
     tasks = [
         {"name": "first", "command": run.queue, "payload": returns({"number": 1})},
         {"command": later, "payload": DESCRIBE, "dependsOn": ["first"]},
