@@ -29,6 +29,10 @@ export function plural(value: number, one: string, many = `${one}s`): string {
 
 export const capital = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 
+/** `dead and failed`. */
+export const statesText = (states: readonly string[]): string =>
+  new Intl.ListFormat("en-GB").format(states).toLowerCase();
+
 const UNITS = [
   { name: "d", ms: 86_400_000 },
   { name: "h", ms: 3_600_000 },
@@ -146,8 +150,25 @@ export function wallTime(text: string): string {
   return `${weekday} ${text.slice(0, 19).replace("T", " ").replace(/:00$/, "")}`;
 }
 
+const LIMITS: Record<string, string> = {
+  maxPending: "the queue is full",
+  maxTasks: "the tenant has reached its quota of tasks",
+  maxBytes: "the tenant has reached its quota of bytes",
+};
+
+/** Why a task waits for room. */
+export const limitText = (limit: string): string => `${LIMITS[limit] ?? "a limit is reached"} (${limit})`;
+
+/** Reads a reference, which a task has in place of an id while it waits in its batch. */
+export function referenceIn(id: string): { batchId: string; number: number } | undefined {
+  const [, batchId, number] = /^(bat-[0-9a-f]{32})\.(\d+)$/.exec(id) ?? [];
+  return batchId === undefined ? undefined : { batchId, number: Number(number) };
+}
+
 /** The end of a task id differs between neighbours, its start does not. The filter `shortId` takes the digits. */
 export function shortId(id: string): string {
+  const reference = referenceIn(id);
+  if (reference !== undefined) return `#${reference.number}`;
   const [, digits] = /^(?:[0-9a-f]+-){3}8([0-9a-f]{3}-[0-9a-f]{12})$/.exec(id) ?? [];
   return digits === undefined ? id : `…${digits.replace("-", "").replace(/^0+(?=.{4})/, "")}`;
 }

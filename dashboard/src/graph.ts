@@ -1,14 +1,20 @@
 /** The dependencies among all members of a batch, and their drawing in columns from left to right. */
 import type { BatchMember } from "./types";
 
-type Vertex = Pick<BatchMember, "number" | "dependsOn" | "dependsOnAll">;
+type Vertex = Pick<BatchMember, "number" | "dependsOn" | "dependsOnAll" | "parent">;
 
-/** The members that `dependsOnAll` waits for: those that neither have it nor depend on one that has. */
+/** The members that one depends on by name, and the one that has added it. They all have lower numbers. */
+const sourcesOf = ({ dependsOn = [], parent }: Vertex): number[] =>
+  parent === undefined || dependsOn.includes(parent) ? dependsOn : [...dependsOn, parent];
+
+/**
+ * The members that `dependsOnAll` waits for: those that neither have it nor follow one that has. The children of such a
+ * task follow it, or the graph would have a cycle.
+ */
 function awaitedByAll<T extends Vertex>(members: readonly T[]): T[] {
   const late = new Set<number>();
-  // `dependsOn` names only earlier members, so one pass is enough.
-  for (const { number, dependsOn = [], dependsOnAll = false } of members)
-    if (dependsOnAll || dependsOn.some((other) => late.has(other))) late.add(number);
+  for (const member of members)
+    if (member.dependsOnAll === true || sourcesOf(member).some((other) => late.has(other))) late.add(member.number);
   return members.filter((member) => !late.has(member.number));
 }
 
@@ -23,21 +29,27 @@ export function dependentsOf<T extends Vertex>(member: T, members: readonly T[])
 interface Edge {
   from: number;
   to: number;
-  /** It stands for `dependsOnAll`. */
-  isOfAll: boolean;
+  /** It stands for `dependsOn`, `dependsOnAll` or `parent`. */
+  kind: "named" | "of-all" | "added";
 }
 
 /** For `dependsOnAll`, an edge comes from the end of each chain. The rest of the chain is implied. */
 function edgesOf(members: readonly Vertex[]): Edge[] {
   const awaited = awaitedByAll(members);
-  const inner = new Set(awaited.flatMap((member) => member.dependsOn ?? []));
+  const inner = new Set(awaited.flatMap(sourcesOf));
   const ends = awaited.map((member) => member.number).filter((number) => !inner.has(number));
-  return members.flatMap(({ number: to, dependsOn = [], dependsOnAll = false }) => [
-    ...dependsOn.map((from) => ({ from, to, isOfAll: false })),
-    ...(dependsOnAll ? ends : [])
-      .filter((from) => !dependsOn.includes(from))
-      .map((from) => ({ from, to, isOfAll: true })),
-  ]);
+  // The children of a discarded run are no longer members.
+  const present = new Set(members.map((member) => member.number));
+  return members.flatMap((member) => {
+    const { number: to, dependsOn = [], dependsOnAll = false } = member;
+    const sources = sourcesOf(member).filter((from) => present.has(from));
+    return [
+      ...sources.map((from): Edge => ({ from, to, kind: dependsOn.includes(from) ? "named" : "added" })),
+      ...(dependsOnAll ? ends : [])
+        .filter((from) => !sources.includes(from))
+        .map((from): Edge => ({ from, to, kind: "of-all" })),
+    ];
+  });
 }
 
 /** The column of each member: the length of the longest chain of dependencies before it. */
@@ -54,8 +66,8 @@ function columnsOf(edges: readonly Edge[]): (number: number) => number {
 }
 
 /** Lengths are in rem, so that the drawing grows with the letters. */
-export const BOX = { width: 15, height: 3.5 };
-const COLUMN_GAP = 3;
+export const BOX = { width: 12.5, height: 3.5 };
+const COLUMN_GAP = 2.25;
 const ROW_GAP = 0.6;
 const COLUMN = BOX.width + COLUMN_GAP;
 

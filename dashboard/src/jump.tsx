@@ -4,11 +4,11 @@ import { useEffect, useId, useState } from "preact/hooks";
 
 import { isAllTenants, permissionFor, queuesNamed, tenantsQuery } from "./access";
 import { routeOf, sizeOf } from "./batch";
-import { plural, shortIdIn } from "./format";
+import { plural, referenceIn, shortIdIn } from "./format";
 import { read } from "./http";
 import { isNamed, nameOf, processesOf } from "./processes";
 import { go, to } from "./router";
-import type { Batch, QueuePage, TaskPage, Workers } from "./types";
+import type { Batch, QueuePage, Task, TaskPage, Workers } from "./types";
 import { StateBadge } from "./ui/basics";
 import { Dialog, closeDialog, openDialog } from "./ui/dialog";
 import { Icon, type IconName } from "./ui/icons";
@@ -48,6 +48,7 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
     }
   };
   const isId = TASK_ID.test(text);
+  const isReference = referenceIn(text) !== undefined;
   const shortId = shortIdIn(text);
   const isAll = isAllTenants();
   const tasks = (page: TaskPage): Target[] =>
@@ -71,6 +72,7 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
   ];
   const found = await Promise.all([
     BATCH_ID.test(text) && !isAll ? ask<Batch, Target>(routeOf(text.toLowerCase()), {}, batches) : [],
+    isReference && !isAll ? ask<Task, Target>(`v1/codeq/tasks/${text}`, {}, (task) => tasks({ tasks: [task] })) : [],
     isId
       ? ask<TaskPage, Target>("v1/codeq/tasks", { ...tenantsQuery(), ids: text.toLowerCase(), limit: 1 }, tasks)
       : [],
@@ -100,7 +102,7 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
         ),
   ]);
   const targets = found.flat();
-  const isExact = (isId || BATCH_ID.test(text)) && targets.length > 0;
+  const isExact = (isId || isReference || BATCH_ID.test(text)) && targets.length > 0;
   return isExact ? targets : [...targets, ...searchesFor(text)];
 }
 

@@ -1,6 +1,7 @@
 /** The history of a task as periods and attempts. */
+import { limitText } from "./format";
 import type { State } from "./names";
-import type { HistoryEntry } from "./types";
+import type { HistoryEntry, Waiting } from "./types";
 
 /** Time that a task spent in one state. */
 export interface Period {
@@ -60,6 +61,19 @@ const OWN_ERRORS: Record<string, string> = {
 };
 
 export const errorText = (error: string): string => OWN_ERRORS[error] ?? error;
+
+/** The message of an error without its type, with which many workers begin it. */
+export function withoutType(message: string, type: string | undefined): string {
+  if (type === undefined) return message;
+  return message === type || message.startsWith(`${type}:`) ? message.slice(type.length + 1).trimStart() : message;
+}
+
+/** What a task waits for in its batch. It continues "waits". */
+export function waitingText({ limit, dependsOn = [], dependsOnAll = false }: Waiting = {}): string {
+  if (limit !== undefined) return `for room: ${limitText(limit)}`;
+  if (dependsOnAll) return "for all other tasks of its batch";
+  return dependsOn.length === 0 ? "for its start" : `for its ${dependsOn.length === 1 ? "dependency" : "dependencies"}`;
+}
 
 /** What an entry means, in words. */
 export function wordsOf(entry: HistoryEntry): string {

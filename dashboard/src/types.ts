@@ -4,6 +4,12 @@ export type paths = Record<string, never>;
 export type webhooks = Record<string, never>;
 export interface components {
   schemas: {
+    Waiting: { name?: string; limit?: string; dependsOn?: string[]; dependsOnAll?: boolean };
+    OperationHold: { command: string; limit: string };
+    ErrorVariant: { fingerprint: string; message: string; count: number };
+    ChartBacklog: { ready: number; delayed: number; retrying: number; leased: number };
+    BatchHold: { command: string; limit: "maxPending" | "maxTasks" | "maxBytes"; tasks: number };
+    BatchCallbackState: { when: "ended" | "succeeded" | "died"; command?: string; state: string; taskId?: string };
     /** @description The release of a claimed task. The attempt is not counted. */
     Abandon: {
       /** @description Delay until the task becomes ready. */
@@ -131,6 +137,9 @@ export interface components {
     };
     /** @description Tasks that belong together. */
     Batch: {
+      callbacks?: components["schemas"]["BatchCallbackState"][];
+      heldBy?: components["schemas"]["BatchHold"][];
+      finishedAt?: string;
       /** @description The id of the batch. */
       batchId: string;
       /** @description The callback tasks that it has started. */
@@ -188,6 +197,7 @@ export interface components {
     };
     /** @description The numbers of tasks in a batch. */
     BatchCounts: {
+      skipped?: number;
       /** @description Tasks that are in their queues, or that workers hold. */
       active: number;
       /** @description Cancelled tasks. */
@@ -203,6 +213,15 @@ export interface components {
     };
     /** @description A task of a batch. */
     BatchMember: {
+      command?: string;
+      parent?: number;
+      heldBy?: string;
+      error?: string;
+      skipped?: boolean;
+      outdated?: boolean;
+      reruns?: number;
+      startedAt?: string;
+      finishedAt?: string;
       /** @description The child batch for which it stands. */
       childBatchId?: string;
       /** @description The numbers of the tasks on which it depends. */
@@ -455,6 +474,7 @@ export interface components {
     };
     /** @description What happened in an interval. */
     ChartPoint: {
+      backlog?: components["schemas"]["ChartBacklog"];
       /** @description The end of the interval, or the present if it has not ended. */
       at: number;
       /** @description Tasks that were cancelled. */
@@ -658,6 +678,10 @@ export interface components {
     };
     /** @description Dead letters of one queue with similar errors. */
     DeadGroup: {
+      title?: string;
+      location?: string;
+      variants?: components["schemas"]["ErrorVariant"][];
+      otherCount?: number;
       /** @description The name of the queue. */
       command: string;
       /** @description The number of dead letters. */
@@ -736,6 +760,9 @@ export interface components {
     };
     /** @description A task on which another one depends. */
     Dependency: {
+      error?: string;
+      skipped?: boolean;
+      childBatchId?: string;
       /** @description Its name in the batch. */
       name: string;
       /** @description Its result. */
@@ -1041,7 +1068,7 @@ export interface components {
        * @description The state before.
        * @enum {string}
        */
-      from?: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
+      from?: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED" | "WAITING";
       /** @description The length of the lease. */
       leaseMs?: number;
       /** @description The position of the change in the log. */
@@ -1052,7 +1079,7 @@ export interface components {
        * @description The state after.
        * @enum {string}
        */
-      to?: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
+      to?: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED" | "WAITING";
       /**
        * @description The kind of the change.
        * @enum {string}
@@ -1649,6 +1676,9 @@ export interface components {
     };
     /** @description An operation on many tasks. */
     Operation: {
+      skippedBy?: { [key: string]: number };
+      inBatches?: number;
+      heldBy?: components["schemas"]["OperationHold"][];
       /** @description The number of tasks that it has changed. */
       changed: number;
       /** @description Whether it only counts the tasks. */
@@ -2879,6 +2909,8 @@ export interface components {
     };
     /** @description A task. Members that are empty or 0 are omitted. */
     Task: {
+      parentTaskId?: string;
+      waiting?: components["schemas"]["Waiting"];
       /** @description Maximum duration of an attempt, including extensions of its lease. */
       attemptTimeoutSeconds?: number;
       /** @description The number of deliveries so far. */
@@ -3002,7 +3034,7 @@ export interface components {
        * @description The state.
        * @enum {string}
        */
-      state: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
+      state: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED" | "WAITING";
       /**
        * @description The state in codeQ's terms.
        * @enum {string}
@@ -3043,7 +3075,7 @@ export interface components {
        * @description The final state.
        * @enum {string}
        */
-      state: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
+      state: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED" | "WAITING";
     };
     /** @description The data of the events `task.*`. */
     TaskEvent: {
@@ -3070,7 +3102,7 @@ export interface components {
        * @description The state before.
        * @enum {string}
        */
-      from?: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
+      from?: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED" | "WAITING";
       /** @description The length of the lease. */
       leaseMs?: number;
       /** @description The position of the change in the log. */
@@ -3085,7 +3117,7 @@ export interface components {
        * @description The state after.
        * @enum {string}
        */
-      to?: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
+      to?: "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED" | "WAITING";
       /**
        * @description The kind of the change.
        * @enum {string}
@@ -3765,3 +3797,9 @@ export type WorkerInstance = components["schemas"]["WorkerInstance"];
 export type Workers = components["schemas"]["Workers"];
 export type $defs = Record<string, never>;
 export type operations = Record<string, never>;
+export type BatchCallbackState = components["schemas"]["BatchCallbackState"];
+export type BatchHold = components["schemas"]["BatchHold"];
+export type ChartBacklog = components["schemas"]["ChartBacklog"];
+export type ErrorVariant = components["schemas"]["ErrorVariant"];
+export type OperationHold = components["schemas"]["OperationHold"];
+export type Waiting = components["schemas"]["Waiting"];

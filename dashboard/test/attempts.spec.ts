@@ -36,6 +36,7 @@ test("attempts with their errors, logs and progress", async ({ dashboard, cluste
   await expect(dashboard.locator("main img")).toHaveCount(0);
   expect(await dashboard.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(390);
   expect(await axe(dashboard)).toEqual([]);
+  await dashboard.getByText("As a command").click();
   expect(await run(await dashboard.getByLabel("Show its logs with codeq").innerText())).toContain("step 2");
   await second("result", { status: "COMPLETED", result: {} });
   await expect(dashboard.getByRole("region", { name: "State", exact: true })).toContainText(

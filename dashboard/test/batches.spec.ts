@@ -82,6 +82,8 @@ test("follow a batch to its end @quick", async ({ dashboard, cluster }) => {
   });
   await open(dashboard, cluster.url, `batches/${id}`, "crawl");
   await expect(region(dashboard, "State")).toContainText("0 of 3 tasks completed");
+  await expect(region(dashboard, "State").locator(".shares i")).toHaveCount(0);
+  await expect(dashboard.getByRole("list", { name: "Callbacks" })).toContainText("test.crawled Waiting");
   await expect(boxes(dashboard)).toHaveText([/^list/, /^read.*Waiting.*Depends on list$/, /^sum.*all other tasks$/]);
 
   const { id: task, leaseToken } = await claim(cluster, "test.crawl");
@@ -89,7 +91,7 @@ test("follow a batch to its end @quick", async ({ dashboard, cluster }) => {
   await send(cluster, WORKER, `tasks/${task}/children`, { leaseToken, batch });
   await send(cluster, WORKER, `tasks/${task}/result`, { leaseToken, status: "COMPLETED", result: {} });
   await expect(region(dashboard, "State")).toContainText("1 of 4 tasks completed");
-  await expect(boxes(dashboard).filter({ hasText: "child batch" })).toHaveText([/^subfolder/]);
+  await expect(boxes(dashboard).filter({ hasText: "child batch" })).toHaveText([/^subfolder.*Added by list$/]);
   await expect(region(dashboard, "Dependencies").locator("path.of-all")).toHaveCount(2);
 
   await boxes(dashboard).getByRole("link", { name: "read" }).click();
@@ -105,8 +107,14 @@ test("follow a batch to its end @quick", async ({ dashboard, cluster }) => {
   await expect(dashboard.getByRole("button", { name: "Cancel (It has succeeded)" })).toBeVisible();
   for (const command of await dashboard.locator(".command code").allTextContents())
     expect(await run(command), command).toMatch(/completed/i);
-  await region(dashboard, "Details").getByRole("link", { name: "Succeeded" }).click();
+  await dashboard.getByRole("list", { name: "Callbacks" }).getByRole("link", { name: "succeeded" }).click();
   await expect(region(dashboard, "Batch")).toContainText("Callback (succeeded) of");
+
+  await open(dashboard, cluster.url, "batches?search=subfolder", "Batches");
+  await expect(dashboard.getByText("No batch matches")).toBeVisible();
+  await dashboard.getByLabel("Include child batches").check();
+  await expect(dashboard.getByRole("link", { name: "subfolder" })).toBeVisible();
+  expect(await run(await dashboard.getByLabel("List these batches with codeq").innerText())).toContain("subfolder");
 });
 
 /** Goal: an operator redrives a failed batch and cancels it, and the commands in the dialogs work. */
@@ -147,12 +155,75 @@ test("a deleted task of a batch", async ({ dashboard, cluster }) => {
   const tasks = [member("test.gone", "first"), member("test.gone", "second", { dependsOn: ["first"] })];
   const id = await createBatch(cluster, { name: "purged", tasks });
   await work(cluster, "test.gone", { error: "no route" });
+  await open(dashboard, cluster.url, `dead?batchId=${id}`, "Dead letters");
+  await dashboard.getByRole("button", { name: "Delete matching" }).click();
+  await expect(dashboard.getByRole("dialog")).toContainText("1 task belongs to a batch");
   await open(dashboard, cluster.url, `batches/${id}`, "purged Failed");
   await expect(dashboard.getByRole("link", { name: "first" })).toHaveCount(2);
   await send(cluster, TOKENS.admin, "dlq/purge", { filter: { batchId: id }, confirm: "purge" });
   await expect(row(dashboard, "first")).toContainText("task deleted");
   await expect(dashboard.getByText("deleted and cannot be redriven: first.")).toBeVisible();
   await expect(dashboard.getByRole("link", { name: "first" })).toHaveCount(0);
+
+  await dashboard.getByRole("button", { name: "Skip first" }).click();
+  await dashboard.getByRole("dialog").getByRole("button", { name: "Skip" }).click();
+  await expect(row(dashboard, "first")).toContainText("Skipped");
+  await expect(row(dashboard, "second")).toContainText("Ready");
+  await expect(dashboard.getByText("deleted and cannot be redriven")).toBeHidden();
+});
+
+/** Goal: a waiting task is found by its payload, and its page follows it. A long graph fits, zooms and has times. */
+test("follow a waiting task, and rerun its dependency", async ({ dashboard, cluster }) => {
+  const tasks = Array.from({ length: 7 }, (_, at) =>
+    member(
+      "test.chain",
+      `step${at}`,
+      at === 0 ? {} : { dependsOn: [`step${at - 1}`], payload: { order: 777_120 + at } },
+    ),
+  );
+  const id = await createBatch(cluster, { name: "chain", tasks });
+  await open(dashboard, cluster.url, `batches/${id}`, "chain");
+  await expect(row(dashboard, "step1")).toContainText('test.chain{"order":777121}');
+  const graph = dashboard.getByRole("group", { name: "Graph of the dependencies" });
+  const fits = (): Promise<boolean> => graph.evaluate((frame) => frame.scrollWidth <= frame.clientWidth);
+  await expect.poll(fits).toBe(true);
+  await dashboard.getByRole("button", { name: "Zoom in" }).click();
+  await expect.poll(fits).toBe(false);
+  await dashboard.getByRole("button", { name: "Fit" }).click();
+  await expect(boxes(dashboard).last()).toBeInViewport({ ratio: 0.99 });
+
+  await open(dashboard, cluster.url, "tasks?payloadContains=777121", "Tasks");
+  await dashboard.getByRole("link", { name: "test.chain step1" }).click();
+  await expect(region(dashboard, "State")).toContainText("Waits for its dependency");
+  await expect(region(dashboard, "Payload")).toContainText("777121");
+  await work(cluster, "test.chain", { result: {} });
+  await expect(dashboard).not.toHaveURL(/bat-/);
+  await expect(heading(dashboard, "test.chain Ready")).toBeVisible();
+
+  await region(dashboard, "Batch").getByRole("link", { name: "chain" }).click();
+  await expect(boxes(dashboard).first()).toHaveText(/^step0\d.*(s|min)Completed/);
+  await dashboard.getByRole("button", { name: "Rerun step0" }).click();
+  await dashboard.getByRole("dialog").getByRole("button", { name: "Rerun" }).click();
+  await expect(row(dashboard, "step0")).toContainText("Ready1 rerun");
+});
+
+/** Goal: a large batch shows its only failure first, and its full queue. Once it is cancelled, a redrive says so. */
+test("what holds up a large batch", async ({ dashboard, cluster }) => {
+  await run(`codeq queue policy set test.full --max-pending 1 --endpoints ${cluster.url}`);
+  const tasks = Array.from({ length: 101 }, (_, at) => member("test.full", `part${at}`));
+  const id = await createBatch(cluster, { name: "held", tasks: [...tasks, member("test.broken", "last")] });
+  await work(cluster, "test.broken", { error: "no route" });
+  await open(dashboard, cluster.url, `batches/${id}`, "held");
+  await expect(dashboard.getByText("100 tasks wait for room in test.full: the queue is full")).toBeVisible();
+  const rows = region(dashboard, "Tasks").locator("tbody tr");
+  await expect(rows.first()).toContainText(/^last test.broken"last".*no route/);
+  await dashboard.getByRole("list", { name: "States" }).getByRole("button", { name: "Active" }).click();
+  await expect(rows).toHaveText([/^part0/]);
+
+  await send(cluster, TOKENS.admin, `batches/${id}/cancel`, {});
+  await open(dashboard, cluster.url, `dead?batchId=${id}`, "Dead letters");
+  await dashboard.getByRole("button", { name: "Redrive matching" }).click();
+  await expect(dashboard.getByRole("dialog")).toContainText("1 will be skipped: the batch is cancelled");
 });
 
 /** Goal: 100 tasks have a graph. With one more, the page says why it has none, and still leads to every task. */
@@ -186,9 +257,9 @@ test("a batch that is too large for a graph", async ({ dashboard, cluster }) => 
   await expect(dashboard.getByRole("checkbox", { name: /^Select task/ })).toHaveCount(2);
 });
 
-/** Goal: the page of a task shows what its worker saves meanwhile, with all digits. */
+/** Goal: the page of a task shows what its worker saves meanwhile, with all digits. An edit can keep it, and a redrive clear it. */
 test("the saved state of a task", async ({ dashboard, cluster }) => {
-  await create(cluster, { command: "test.saved", payload: 1 });
+  await create(cluster, { command: "test.saved", payload: 1, maxAttempts: 1 });
   const { id, leaseToken = "" } = await claim(cluster, "test.saved");
   await open(dashboard, cluster.url, `tasks/${id}`, "test.saved");
   await expect(dashboard.getByText(/^Live/)).toBeVisible();
@@ -198,6 +269,23 @@ test("the saved state of a task", async ({ dashboard, cluster }) => {
   });
   expect(saved.status()).toBe(200);
   await expect(region(dashboard, "Saved state")).toContainText('"<b>row": 9007199254740993');
+
+  await send(cluster, WORKER, `tasks/${id}/nack`, { leaseToken, reason: "no route" });
+  await expect(heading(dashboard, "test.saved Dead")).toBeVisible();
+  const dialog = dashboard.getByRole("dialog");
+  const clears = dialog.getByLabel("Clear the saved steps");
+  await dashboard.getByRole("button", { name: "Edit" }).click();
+  await dialog.getByLabel("Payload (JSON)").fill('"new"');
+  await expect(clears).toBeChecked();
+  await clears.uncheck();
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(region(dashboard, "Payload")).toContainText("new");
+  await expect(region(dashboard, "Saved state")).toBeVisible();
+  await dashboard.getByRole("button", { name: "Redrive" }).click();
+  await clears.check();
+  await dialog.getByRole("button", { name: "Redrive" }).click();
+  await expect(heading(dashboard, "test.saved Ready")).toBeVisible();
+  await expect(region(dashboard, "Saved state")).toBeHidden();
 });
 
 /** Goal: names stay text, and with long ones the pages pass axe and fit a phone, in light and dark. */

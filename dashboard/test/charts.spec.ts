@@ -22,7 +22,7 @@ const MONTH: Chart = {
   to: NOW,
   intervalMs: INTERVAL_MS,
   points: [
-    point("2026-03-02T04:00:00Z", 1),
+    { ...point("2026-03-02T04:00:00Z", 1), backlog: { ready: 55_000, delayed: 3, retrying: 2, leased: 1 } },
     point("2026-03-02T08:00:00Z", 0),
     point("2026-03-31T10:00:00Z", 6, 2 * HOUR_MS),
   ],
@@ -64,6 +64,9 @@ test("charts count failed attempts and survive a restart", async ({ page, contex
     await open(page, cluster.url, "", "Overview");
     await expect(failures).toContainText("3 failed attempts, 1 dead letter in 15 min");
     await expect(page.getByRole("link", { name: /^Ready/ })).toContainText("in 0 queues");
+    await create(cluster, { command: "unclaimed", payload: 1 });
+    await page.reload();
+    await expect(page.getByRole("region", { name: "Busiest queues" })).toContainText("unclaimed");
     await open(page, cluster.url, "queues/mail", "mail");
     await expect(chartOf(page, "Throughput")).toContainText("1 task created, 1 completed in 15 min");
     for (const title of ["Waiting time", "Run time"])
@@ -115,6 +118,9 @@ test.describe(() => {
       /^Mar 2, 08:000\/h/,
       /^Mar 2, 04:000.25\/h/,
     ]);
+    const backlog = chartOf(dashboard, "Backlog");
+    await backlog.getByRole("button", { name: "Table" }).click();
+    await expect(backlog.getByRole("row")).toContainText(["08:00––––", "04:0055,000321"]);
     expect(await dashboard.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(390);
     expect(await axe(dashboard)).toEqual([]);
   });

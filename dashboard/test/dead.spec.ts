@@ -1,7 +1,9 @@
 import { readFileSync } from "node:fs";
 
-import type { Cluster } from "./support/cluster";
+import type { Task } from "../src/types";
+import { type Cluster, TOKENS } from "./support/cluster";
 import { create, expect, open, test, work } from "./support/dashboard";
+import { call } from "./support/traffic";
 
 /** Creates dead letters and returns their ids. */
 async function deadLetters(cluster: Cluster, command: string, count: number): Promise<string[]> {
@@ -72,4 +74,25 @@ test("withdraw, stop and resume a redrive", async ({ dashboard, cluster }) => {
   await expect(row).toContainText("Running");
   await row.getByRole("button", { name: "Stop" }).click();
   await expect(row).toContainText("Stopped");
+});
+
+/** Goal: failed tasks have groups too, and the redrive of a variant leaves the rest of its group. */
+test("redrive one variant of failed tasks", async ({ dashboard, cluster }) => {
+  const worker = TOKENS.worker("sync-1");
+  for (const payload of [100_015, 100_015, 100_016]) {
+    await create(cluster, { command: "test.variants", payload });
+    const task = await call<Task>(cluster.url, worker, "v1/codeq/tasks/claim", { commands: ["test.variants"] });
+    const result = { leaseToken: task?.leaseToken, status: "FAILED", error: `no order ${payload}` };
+    await call(cluster.url, worker, `v1/codeq/tasks/${task?.id ?? ""}/result`, result);
+  }
+  await open(dashboard, cluster.url, "dead?command=test.variants", "Dead letters");
+  await dashboard.getByRole("button", { name: "Failed tasks", exact: true }).click();
+  const variants = dashboard.getByRole("row", { name: "no order <*>" }).getByRole("listitem");
+  await expect(variants).toHaveText(["2 × no order 100015", "1 × no order 100016"]);
+  await variants.getByRole("link", { name: "100015" }).click();
+  await expect(dashboard.getByRole("heading", { name: "2 failed tasks in 1 group" })).toBeVisible();
+  await dashboard.getByRole("button", { name: "Redrive", exact: true }).click();
+  await dashboard.getByRole("button", { name: "Redrive 2 tasks" }).click();
+  await dashboard.getByRole("button", { name: "Start now" }).click();
+  await expect(dashboard.getByRole("dialog")).toContainText("Finished: 2 tasks redriven");
 });

@@ -1,4 +1,4 @@
-import { create, expect, open, test, work } from "./support/dashboard";
+import { commandIn, create, expect, open, run, test, work } from "./support/dashboard";
 
 /** Goal: a user creates a task in the browser and sees a worker complete it, without loading the page again. */
 test("create a task and watch it complete @quick", async ({ dashboard, cluster }) => {
@@ -119,7 +119,7 @@ test("retry and delete selected tasks", async ({ dashboard, cluster }) => {
   const selected = dashboard.getByRole("region", { name: "Selected tasks" });
   await expect(dashboard.getByRole("row", { name: /test.chosen.*Delayed/ })).toHaveCount(2);
   await all.check();
-  await selected.getByRole("button", { name: "Retry now" }).click();
+  await selected.getByRole("button", { name: "Run now" }).click();
   await expect(dashboard.getByRole("row", { name: /test.chosen.*Ready/ })).toHaveCount(2);
 
   await all.check();
@@ -129,6 +129,25 @@ test("retry and delete selected tasks", async ({ dashboard, cluster }) => {
   await dialog.getByRole("button", { name: "Delete 2 tasks" }).click();
   await dialog.getByRole("button", { name: "Start now" }).click();
   await expect(dialog).toContainText("2 tasks deleted");
+});
+
+/** Goal: "Run now" takes all delayed tasks that match, beyond the page. */
+test("run all matching tasks now", async ({ dashboard, cluster }) => {
+  const task = { command: "test.outage", payload: 1, delaySeconds: 3600 };
+  await Promise.all(Array.from({ length: 51 }, () => create(cluster, task)));
+  await expect(async () => {
+    await open(dashboard, cluster.url, "tasks?command=test.outage", "Tasks");
+    expect(await dashboard.getByRole("link", { name: "Next page" }).count()).toBe(1);
+  }).toPass();
+  await dashboard.getByRole("checkbox", { name: "Select all tasks of this page" }).check();
+  await dashboard.getByRole("button", { name: "Select all that match the filter" }).click();
+  await dashboard.getByRole("button", { name: "Run now" }).click();
+  const dialog = dashboard.getByRole("dialog");
+  await expect(dialog).toContainText("51 tasks match");
+  expect(await run(`${await (await commandIn(dialog)).innerText()} --dry-run --field changed`)).toBe("51\n");
+  await dialog.getByRole("button", { name: "Run 51 tasks" }).click();
+  await dialog.getByRole("button", { name: "Start now" }).click();
+  await expect(dialog).toContainText("Finished: 51 tasks made ready");
 });
 
 /** Goal: a list without tasks shows the first one without a click. */

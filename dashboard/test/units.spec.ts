@@ -5,7 +5,7 @@ import { expect, test } from "@playwright/test";
 import { duration, secondsIn, shortId, timeText, wallTime } from "../src/format";
 import { BOX, dependentsOf, drawingOf } from "../src/graph";
 import { elementTexts, indented, memberText } from "../src/json";
-import { periodsOf } from "../src/life";
+import { periodsOf, withoutType } from "../src/life";
 import { NO_EVENT, layoutOf, storyOf, withoutEarlierSnapshots } from "../src/story";
 import type { ClusterEvent } from "../src/types";
 import { whenText } from "../src/when";
@@ -175,6 +175,24 @@ test("the graph of a batch @quick", () => {
   const columns = [...new Set(boxes.map((box) => box.x))].map((x) => boxes.filter((box) => box.x === x));
   expect(columns.map((column) => column.map((box) => box.member.number))).toEqual([[0, 5], [1], [2, 4], [3]]);
   for (const [upper, lower] of columns) expect(lower?.y ?? Infinity).toBeGreaterThan((upper?.y ?? 0) + BOX.height);
+});
+
+/** Goal: an added task follows its parent, also one with `dependsOnAll`, and no line begins at a discarded task. */
+test("added tasks in the graph @quick", () => {
+  const { boxes, lines } = drawingOf([
+    { number: 0 },
+    { number: 1, dependsOnAll: true },
+    { number: 3, parent: 0, dependsOn: [2] },
+    { number: 4, parent: 1 },
+  ]);
+  expect(lines.map(({ from, to, kind }) => `${from}>${to} ${kind}`)).toEqual(["3>1 of-all", "0>3 added", "1>4 added"]);
+  expect(boxes.map((box) => box.member.number)).toEqual([0, 3, 1, 4]);
+});
+
+/** Goal: a message that begins with its type does not repeat it. */
+test("the type of an error appears once @quick", () => {
+  const messages = ["Error: 502", "Error", "Errors: 2", "502"];
+  expect(messages.map((message) => withoutType(message, "Error"))).toEqual(["502", "", "Errors: 2", "502"]);
 });
 
 /** Goal: the type checker compares the pages with the API as it is now. */

@@ -1,8 +1,8 @@
-/** The charts of a queue or of all queues: throughput, failures, waiting and run times, over up to 30 days. */
+/** The charts of a queue or of all queues: backlog, throughput, failures, waiting and run times, over up to 30 days. */
 import type { JSX } from "preact";
 
 import { type Counter, courseOf, missingText, ratesOf } from "../activity";
-import { count, duration, plural } from "../format";
+import { count, duration, plural, short } from "../format";
 import { request } from "../http";
 import { zone } from "../preferences";
 import { useResource } from "../resource";
@@ -33,6 +33,13 @@ const FAILURES: readonly RateLine[] = [
   { counter: "failed", name: "failed", tone: "accent", dash: [6, 3] },
   { counter: "dead", name: "dead", tone: "dead", dash: [10, 2] },
 ];
+
+const BACKLOG = [
+  { name: "ready", tone: "ready" },
+  { name: "delayed", tone: "delayed", dash: [10, 2] },
+  { name: "retrying", tone: "retrying", dash: [6, 3] },
+  { name: "leased", tone: "leased", dash: [2, 3] },
+] as const satisfies readonly Omit<Line, "values">[];
 
 const PERCENTILES = [
   { name: "p50", tone: "accent" },
@@ -112,6 +119,21 @@ function Charts({ chart, span }: { chart: ChartData; span: string }): JSX.Elemen
   );
   return (
     <>
+      <Chart
+        {...shared}
+        title="Backlog"
+        finding={
+          total.backlog === undefined
+            ? `Not counted in ${span}`
+            : `At most ${plural(total.backlog.ready, "task")} ready in ${span}`
+        }
+        lines={BACKLOG.map((line) => ({
+          ...line,
+          values: course.points.map((point) => point?.backlog?.[line.name] ?? null),
+        }))}
+        format={count}
+        formatMark={(value) => (Number.isInteger(value) ? short(value) : "")}
+      />
       {rates("Throughput", THROUGHPUT, `${plural(total.created, "task")} created, ${count(total.completed)} completed`)}
       {rates(
         "Failures",

@@ -1,141 +1,134 @@
-/** The members of a batch, as a table and as a graph of their dependencies. */
+/** The members of a batch as a table, the failed ones first. */
 import type { JSX } from "preact";
-import { useId, useMemo, useState } from "preact/hooks";
 
-import { type Member, addressOf, dependenciesText, nameOf } from "../batch";
-import { BOX, drawingOf } from "../graph";
+import { permissionFor } from "../access";
+import {
+  FAILURES,
+  type Member,
+  type MemberPage,
+  countIn,
+  hasFailed,
+  isSettled,
+  readMembers,
+  readPreviews,
+  relationsText,
+  sizeOf,
+} from "../batch";
+import { capital, limitText, plural } from "../format";
 import { errorText } from "../life";
-import type { State } from "../names";
-import { Badge, Region, StateBadge, Table } from "../ui/basics";
-import { Icon } from "../ui/icons";
+import { useResource } from "../resource";
+import { to } from "../router";
+import type { Batch } from "../types";
+import { Empty, Failed, Panel, Table } from "../ui/basics";
+import { Pager, StateTabs } from "../ui/list";
+import { MemberBadge, MemberDuration, MemberName, placeOf } from "./batch-member";
+import { Repairs } from "./batch-repairs";
 
-/** The state of its task, which says more than `ACTIVE`. Without a task, the state that the batch knows. */
-export function MemberBadge({ member }: { member: Member }): JSX.Element {
-  if (member.task !== undefined) return <StateBadge task={member.task} />;
-  if (member.state === "WAITING") {
-    return (
-      <Badge tone="delayed" icon="pause">
-        Waiting
-      </Badge>
-    );
-  }
-  if (member.state === "ACTIVE") {
-    return (
-      <Badge tone="leased" icon="leased">
-        Active
-      </Badge>
-    );
-  }
-  return <StateBadge task={{ state: member.state as State }} />;
+const STATES = [...FAILURES, "ACTIVE", "WAITING", "COMPLETED", "CANCELLED"];
+const FAILURES_EVERY_MS = 4000;
+
+interface Props {
+  batch: Batch;
+  page: MemberPage;
+  /** Empty for all. */
+  state: string;
+  reload: () => void;
 }
 
-/** Its name, as a link if it has a page. */
-export function MemberName({ member }: { member: Member }): JSX.Element {
-  const address = addressOf(member);
-  return address === undefined ? <span>{nameOf(member)}</span> : <a href={address}>{nameOf(member)}</a>;
-}
-
-/** Its queue, or why it has none. */
-export function placeOf(member: Member): string | undefined {
-  if (member.childBatchId !== undefined) return "child batch";
-  if (member.isDeleted) return "task deleted";
-  if (member.taskId === undefined && member.state === "CANCELLED") return "never started";
-  return member.task?.command;
-}
-
-export function MemberTable({ members }: { members: readonly Member[] }): JSX.Element {
+export function Members({ batch, page, state, reload }: Props): JSX.Element {
+  const { batchId, counts } = batch;
+  const failures = counts.failed + counts.dead;
+  const looksAhead = !page.isWhole && page.query.cursor === undefined && state === "" && failures > 0;
+  const ahead = useResource(
+    String(looksAhead),
+    async (signal) => (looksAhead ? readMembers(batch, { state: FAILURES }, signal) : undefined),
+    looksAhead ? FAILURES_EVERY_MS : Infinity,
+  );
+  const last = page.members.at(-1)?.number ?? -1;
+  const later = looksAhead ? ahead.value?.members.filter((member) => member.number > last) : undefined;
+  const members = [...page.members, ...(later ?? [])];
+  const rows = members
+    .filter((member) => state === "" || member.state === state)
+    .sort((one, other) => Number(hasFailed(other)) - Number(hasFailed(one)));
+  const unlisted = looksAhead && ahead.value?.nextCursor !== undefined ? failures - rows.filter(hasFailed).length : 0;
+  const previews = usePreviews(batchId, page);
+  const tabs = STATES.map((one) => ({ state: one, text: capital(one.toLowerCase()), total: countIn(batch, one) }));
   const columns = [
     { name: "Task" },
     { name: "State" },
-    { name: "Depends on", class: "wide-only" },
-    { name: "Error", class: "wide-only" },
+    { name: "Duration", class: "number wide-only" },
+    { name: "Details", class: "wide-only" },
+    ...(isSettled(batch) ? [] : [{ name: <span class="hidden">Actions</span> }]),
   ];
+  const reloadAll = (): void => {
+    reload();
+    ahead.reload();
+  };
   return (
-    <Table label="Tasks" columns={columns} class="members">
-      {members.map((member) => {
-        const dependencies = dependenciesText(member, members);
-        const { errorSummary, error, lastError } = member.task ?? {};
-        const reason = errorText(errorSummary ?? error ?? lastError ?? "");
-        return (
-          <tr key={member.number}>
-            <th scope="row" class="name">
-              <MemberName member={member} />
-              <small class="under">{placeOf(member)}</small>
-            </th>
-            <td>
-              <MemberBadge member={member} />
-            </td>
-            <td class="wide-only details">
-              <span data-tip={dependencies}>{dependencies}</span>
-            </td>
-            <td class="wide-only details">
-              <span data-tip={reason}>{reason}</span>
-            </td>
-          </tr>
-        );
-      })}
-    </Table>
+    <Panel title="Tasks" aside={<a href={to(["tasks"], { batchId })}>Search its tasks</a>}>
+      <StateTabs
+        tabs={[
+          { state: "", text: "All", total: sizeOf(batch) },
+          ...tabs.filter((tab) => tab.total > 0 || tab.state === state),
+        ]}
+        chosen={[state]}
+      />
+      {ahead.problem !== undefined && <Failed problem={ahead.problem} retry={ahead.reload} />}
+      {rows.length === 0 ? (
+        <Empty icon="tasks" title="No tasks" />
+      ) : (
+        <Table label="Tasks" columns={columns} class="members">
+          {rows.map((member) => {
+            const [remark, relations] = [remarkOf(member), relationsText(member, members)];
+            return (
+              <tr key={member.number}>
+                <th scope="row" class="what">
+                  <MemberName member={member} /> <small>{placeOf(member)}</small>
+                  <code class="preview">{member.task?.payloadPreview ?? previews?.get(member.number)}</code>
+                  <small class="remark narrow-only">{remark}</small>
+                </th>
+                <td>
+                  <MemberBadge member={member} />
+                  {member.reruns !== undefined && <small class="under">{plural(member.reruns, "rerun")}</small>}
+                </td>
+                <td class="number wide-only">
+                  <MemberDuration member={member} />
+                </td>
+                <td class="wide-only details">
+                  <span data-tip={remark}>{remark}</span>
+                  <small data-tip={relations}>{relations}</small>
+                </td>
+                {!isSettled(batch) && (
+                  <td class="small">
+                    <Repairs member={member} reload={reloadAll} />
+                  </td>
+                )}
+              </tr>
+            );
+          })}
+        </Table>
+      )}
+      {unlisted > 0 && <p class="pager">The tabs list {plural(unlisted, "further failure")}.</p>}
+      <Pager next={page.nextCursor} shown={rows.length} what="tasks" />
+    </Panel>
   );
 }
 
-const rem = (length: number): string => `${length}rem`;
+/** A waiting member has no task with a preview. */
+function usePreviews(id: string, { query, members }: MemberPage): Map<number, string | undefined> | undefined {
+  const last = members.findLast((member) => member.state === "WAITING")?.number;
+  return useResource(
+    JSON.stringify([query, last]),
+    async (signal) =>
+      last !== undefined && permissionFor("viewPayloads").allowed ? readPreviews(id, query, signal) : undefined,
+    Infinity,
+  ).value;
+}
 
-/** The boxes are a list, whose items name their dependencies for screen readers. The lines only repeat that. */
-export function MemberGraph({ members }: { members: readonly Member[] }): JSX.Element {
-  const { width, height, boxes, lines } = useMemo(() => drawingOf(members), [members]);
-  const [marked, setMarked] = useState<number | undefined>();
-  const arrow = useId();
-  return (
-    <Region label="Graph of the dependencies">
-      <div class="graph" style={{ width: rem(width), height: rem(height) }}>
-        <svg viewBox={`0 0 ${width} ${height}`} aria-hidden="true">
-          <marker
-            id={arrow}
-            viewBox="0 0 6 6"
-            refX="6"
-            refY="3"
-            markerUnits="userSpaceOnUse"
-            markerWidth="0.5"
-            markerHeight="0.5"
-          >
-            <polygon points="0,0 6,3 0,6" />
-          </marker>
-          {lines.map(({ from, to, isOfAll, path }) => (
-            <path
-              key={`${from} ${to}`}
-              d={path}
-              class={`${isOfAll ? "of-all" : ""}${from === marked || to === marked ? " marked" : ""}`}
-              marker-end={`url(#${arrow})`}
-            />
-          ))}
-        </svg>
-        <ol>
-          {boxes.map(({ member, x, y }) => {
-            const dependencies = dependenciesText(member, members);
-            return (
-              <li
-                key={member.number}
-                class={member.childBatchId === undefined ? "" : "child"}
-                style={{ left: rem(x), top: rem(y), width: rem(BOX.width), height: rem(BOX.height) }}
-                data-tip={dependencies === "" ? nameOf(member) : `${nameOf(member)}\ndepends on ${dependencies}`}
-                onMouseEnter={() => setMarked(member.number)}
-                onMouseLeave={() => setMarked(undefined)}
-                onFocusIn={() => setMarked(member.number)}
-                onFocusOut={() => setMarked(undefined)}
-              >
-                <div>
-                  {member.childBatchId !== undefined && <Icon name="batches" />}
-                  <MemberName member={member} />
-                </div>
-                <div>
-                  <MemberBadge member={member} /> <small>{placeOf(member)}</small>
-                </div>
-                {dependencies !== "" && <span class="hidden">Depends on {dependencies}</span>}
-              </li>
-            );
-          })}
-        </ol>
-      </div>
-    </Region>
-  );
+/** Its error, or what else keeps it from completing. */
+function remarkOf({ state, heldBy, outdated, task, error }: Member): string {
+  if (heldBy !== undefined) return `Waits for room: ${limitText(heldBy)}`;
+  if (outdated === true)
+    return `Its inputs have changed. ${state === "ACTIVE" ? "It will run again" : "Rerun or skip it"}`;
+  return errorText(task?.errorSummary ?? task?.error ?? error ?? task?.lastError ?? "");
 }

@@ -1,7 +1,7 @@
 /** Batches as a table, and the parts that show the state and the progress of a batch. */
 import type { JSX } from "preact";
 
-import { sizeOf } from "../batch";
+import { COUNTED, hasFailed, sizeOf } from "../batch";
 import { count } from "../format";
 import { to } from "../router";
 import type { Batch, BatchCounts } from "../types";
@@ -18,27 +18,43 @@ export const BATCH_STATES: Record<Batch["state"], { word: string; tone: string; 
 
 export function BatchBadge({ batch }: { batch: Batch }): JSX.Element {
   const { word, tone, icon } = BATCH_STATES[batch.state];
+  const callback = batch.callbacks?.find(hasFailed);
   return (
-    <Badge tone={tone} icon={icon}>
-      {word}
-    </Badge>
+    <span class="badges">
+      <Badge tone={tone} icon={icon}>
+        {word}
+      </Badge>
+      {callback !== undefined && (
+        <Badge tone="bad" icon="warning">
+          Callback {callback.state.toLowerCase()}
+        </Badge>
+      )}
+      {batch.heldBy !== undefined && (
+        <Badge tone="warn" icon="pause">
+          Waits for room
+        </Badge>
+      )}
+    </span>
   );
 }
 
-const ORDER: readonly (keyof BatchCounts)[] = ["completed", "failed", "dead", "cancelled", "active", "waiting"];
+/** The states that tasks of the batch are in. */
+export const statesOf = (batch: Batch): (keyof BatchCounts)[] =>
+  COUNTED.filter((state) => (batch.counts[state] ?? 0) > 0);
 
-/** The states that tasks of the batch are in, in the order of the bar. */
-export const statesOf = (batch: Batch): (keyof BatchCounts)[] => ORDER.filter((state) => batch.counts[state] > 0);
-
-/** The share of each state. A single dead task among a million keeps a visible width. */
+/** Only completed and skipped tasks fill the bar. A mark at its end shows that tasks have failed. */
 export function Shares({ batch }: { batch: Batch }): JSX.Element {
-  const states = statesOf(batch);
-  const text = states.map((state) => `${count(batch.counts[state])} ${state}`).join(", ") || "No tasks";
+  const { completed, skipped = 0, failed, dead } = batch.counts;
+  const share = (tasks: number): string => `${(100 * tasks) / sizeOf(batch)}%`;
+  const text =
+    statesOf(batch)
+      .map((state) => `${count(batch.counts[state])} ${state}`)
+      .join(", ") || "No tasks";
   return (
     <div class="shares" role="img" aria-label={text} data-tip={text}>
-      {states.map((state) => (
-        <i key={state} class={state} style={{ flexGrow: batch.counts[state] }} />
-      ))}
+      {completed > 0 && <i class="completed" style={{ width: share(completed) }} />}
+      {skipped > 0 && <i class="skipped" style={{ width: share(skipped) }} />}
+      {failed + dead > 0 && <i class="dead" />}
     </div>
   );
 }
@@ -46,23 +62,21 @@ export function Shares({ batch }: { batch: Batch }): JSX.Element {
 interface TableProps {
   batches: readonly Batch[];
   label: string;
-  /** Leaves out the times. */
-  isNarrow?: boolean;
 }
 
-export function BatchTable({ batches, label, isNarrow = false }: TableProps): JSX.Element {
+export function BatchTable({ batches, label }: TableProps): JSX.Element {
   const times = ["Created", "Changed"].map((name) => ({ name, class: "number wide-only" }));
-  const columns = [{ name: "Batch" }, { name: "State" }, { name: "Completed" }, ...(isNarrow ? [] : times)];
+  const columns = [{ name: "Batch" }, { name: "State" }, { name: "Completed" }, ...times];
   return (
     <Table label={label} columns={columns} class="batches">
       {batches.map((batch) => (
-        <Row key={batch.batchId} batch={batch} times={isNarrow ? [] : [batch.createdAt, batch.updatedAt]} />
+        <Row key={batch.batchId} batch={batch} />
       ))}
     </Table>
   );
 }
 
-function Row({ batch, times }: { batch: Batch; times: readonly string[] }): JSX.Element {
+function Row({ batch }: { batch: Batch }): JSX.Element {
   const { batchId, name, labels = {}, counts } = batch;
   const remarks = Object.entries(labels).map((label) => label.join(":"));
   if (batch.parentId !== undefined) remarks.unshift("child batch");
@@ -89,7 +103,7 @@ function Row({ batch, times }: { batch: Batch; times: readonly string[] }): JSX.
           <Shares batch={batch} />
         </div>
       </td>
-      {times.map((time, at) => (
+      {[batch.createdAt, batch.updatedAt].map((time, at) => (
         <td key={at} class="number wide-only">
           <Time at={time} />
         </td>

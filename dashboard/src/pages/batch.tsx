@@ -1,16 +1,15 @@
 /** One batch: how far it is, what its tasks wait for, and the ways to cancel or redrive it. */
 import type { JSX } from "preact";
 
-import { MEMBERS_MAX, type Member, type MemberPage, nameOf, readBatch, readMembers, routeOf, sizeOf } from "../batch";
-import { capital, count, plural } from "../format";
+import { MEMBERS_MAX, type MemberPage, readBatch, readMembers, routeOf, sizeOf } from "../batch";
 import { read, request } from "../http";
 import { useResource } from "../resource";
 import { place, to } from "../router";
-import type { Batch, BatchCounts, BatchPage } from "../types";
+import type { Batch, BatchPage } from "../types";
 import {
   Button,
   Command,
-  Empty,
+  CommandPanel,
   Fact,
   Facts,
   Failed,
@@ -24,21 +23,25 @@ import {
 } from "../ui/basics";
 import { openBulk } from "../ui/bulk";
 import { ActionDialog, openDialog } from "../ui/dialog";
-import { Pager } from "../ui/list";
-import { MemberGraph, MemberTable } from "./batch-members";
-import { BatchBadge, BatchTable, Shares, statesOf } from "./batch-table";
+import { MemberGraph } from "./batch-graph";
+import { Members } from "./batch-members";
+import { BatchState } from "./batch-state";
+import { BatchBadge, BatchTable } from "./batch-table";
 
 const EVERY_MS = 2000;
 const CHILDREN_EVERY_MS = 4000;
 const CHILDREN_SHOWN = 10;
 
 export function BatchDetail({ id }: { id: string }): JSX.Element {
-  const cursor = place.value.query.get("cursor") ?? "";
+  const cursor = place.value.query.get("cursor") ?? undefined;
+  const state = place.value.query.get("state") ?? "";
   const found = useResource(
-    `${id} ${cursor}`,
+    JSON.stringify([id, cursor, state]),
     async (signal) => {
-      const [batch, page] = await Promise.all([readBatch(id, signal), readMembers(id, cursor, signal)]);
-      return { batch, page };
+      const batch = await readBatch(id, signal);
+      // The graph of a small batch needs all members.
+      const query = sizeOf(batch) <= MEMBERS_MAX ? {} : { cursor, state: state === "" ? undefined : [state] };
+      return { batch, state, page: await readMembers(batch, query, signal) };
     },
     EVERY_MS,
   );
@@ -54,7 +57,15 @@ export function BatchDetail({ id }: { id: string }): JSX.Element {
     <>
       <div class="title">
         <div class="heading">
-          <a href="batches">Batches</a>
+          <span>
+            <a href="batches">Batches</a>
+            {batch?.parentId !== undefined && (
+              <>
+                {" "}
+                / <a href={to(["batches", batch.parentId])}>Parent batch</a>
+              </>
+            )}
+          </span>
           <h1 tabIndex={-1}>
             <span class="long">{batch?.name ?? "Batch"}</span> {batch !== undefined && <BatchBadge batch={batch} />}
           </h1>
@@ -62,110 +73,46 @@ export function BatchDetail({ id }: { id: string }): JSX.Element {
         {batch !== undefined && <Actions batch={batch} reload={found.reload} />}
       </div>
       {found.problem !== undefined && <Failed problem={found.problem} retry={found.reload} />}
-      {found.value === undefined ? found.problem === undefined && <Loading /> : <Content {...found.value} />}
+      {found.value === undefined ? (
+        found.problem === undefined && <Loading />
+      ) : (
+        <Content {...found.value} reload={found.reload} />
+      )}
     </>
   );
 }
 
-function Content({ batch, page }: { batch: Batch; page: MemberPage }): JSX.Element {
+interface ContentProps {
+  batch: Batch;
+  page: MemberPage;
+  state: string;
+  reload: () => void;
+}
+
+function Content(props: ContentProps): JSX.Element {
+  const { batch, page } = props;
   const { batchId } = batch;
   const { members, isWhole } = page;
   return (
     <>
-      <section class="panel story" aria-label="State">
-        <p>
-          <b>
-            {count(batch.counts.completed)} of {plural(sizeOf(batch), "task")} completed.
-          </b>{" "}
-          {outlookOf(batch)}
-        </p>
-        <Shares batch={batch} />
-        <Counts batch={batch} />
-      </section>
-      {!batch.cancelled && <Lost members={members} />}
-      {members.length > 0 && <Dependencies page={page} />}
-      <div class="columns">
-        <div>
-          {(!isWhole || members.some((member) => member.childBatchId !== undefined)) && <Children id={batchId} />}
-          <Panel title="Tasks" aside={<a href={to(["tasks"], { batchId })}>Search its tasks</a>}>
-            {members.length === 0 ? <Empty icon="tasks" title="No tasks" /> : <MemberTable members={members} />}
-            <Pager next={page.nextCursor} shown={members.length} what="tasks" />
-          </Panel>
+      <BatchState batch={batch} members={members} />
+      {sizeOf(batch) > 0 && <Dependencies page={page} />}
+      <Members {...props} />
+      {(!isWhole || members.some((member) => member.childBatchId !== undefined)) && <Children id={batchId} />}
+      <Panel title="Details">
+        <div class="body">
+          <Details batch={batch} />
         </div>
-        <div>
-          <Panel title="Details">
-            <div class="body">
-              <Details batch={batch} />
-            </div>
-          </Panel>
-          <Commands id={batchId} />
-        </div>
-      </div>
+      </Panel>
+      <Commands id={batchId} />
     </>
   );
 }
 
-/** What happens next. */
-function outlookOf({ state, counts }: Batch): string {
-  switch (state) {
-    case "OPEN":
-      return "The batch is open: it accepts more tasks, and cannot end before it is sealed.";
-    case "RUNNING":
-      return "The batch ends when no task runs or can start.";
-    case "SUCCEEDED":
-      return "The batch has succeeded.";
-    case "FAILED":
-      return counts.waiting === 0
-        ? "No task runs any more."
-        : `No task runs, and ${plural(counts.waiting, "task waits", "tasks wait")} for others that did not complete.`;
-    case "CANCELLED":
-      return counts.active === 0 ? "The batch is cancelled." : "The batch is cancelled. Its workers are asked to stop.";
-  }
-}
-
-/** The legend of the bar. A waiting task is in no queue yet, so the list of tasks cannot show it. */
-function Counts({ batch }: { batch: Batch }): JSX.Element {
-  const listOf = (state: keyof BatchCounts): string =>
-    to(["tasks"], {
-      batchId: batch.batchId,
-      state: state === "active" ? ["DELAYED", "READY", "LEASED"] : state.toUpperCase(),
-    });
-  return (
-    <ul class="counts" aria-label="Tasks by state">
-      {statesOf(batch).map((state) => {
-        const text = `${count(batch.counts[state])} ${state}`;
-        return (
-          <li key={state}>
-            <i class={`dot ${state}`} />
-            {state === "waiting" ? text : <a href={listOf(state)}>{text}</a>}
-          </li>
-        );
-      })}
-    </ul>
-  );
-}
-
-const LOST_NAMED = 3;
-
-/** Says which members can never complete, because their tasks were deleted. */
-function Lost({ members }: { members: readonly Member[] }): JSX.Element | null {
-  const lost = members.filter((member) => member.isDeleted && member.state !== "COMPLETED");
-  if (lost.length === 0) return null;
-  const more = lost.length > LOST_NAMED ? ` and ${lost.length - LOST_NAMED} more` : "";
-  return (
-    <p class="notice warn long">
-      {lost.length === 1 ? "A task that did not complete was" : "Tasks that did not complete were"} deleted and cannot
-      be redriven: {lost.slice(0, LOST_NAMED).map(nameOf).join(", ")}
-      {more}. The batch can no longer succeed. If tasks keep waiting, cancel it.
-    </p>
-  );
-}
-
 function Dependencies({ page: { members, isWhole } }: { page: MemberPage }): JSX.Element {
-  const hasAll = members.some((member) => member.dependsOnAll === true);
-  if (isWhole && (hasAll || members.some((member) => member.dependsOn !== undefined))) {
+  if (isWhole && members.some((member) => (member.dependsOn ?? member.dependsOnAll ?? member.parent) !== undefined)) {
     return (
-      <Panel title="Dependencies" aside={hasAll && <span class="fine">Dashed: waits for all other tasks</span>}>
+      <Panel title="Dependencies">
         <MemberGraph members={members} />
       </Panel>
     );
@@ -188,7 +135,7 @@ function Children({ id }: { id: string }): JSX.Element | null {
   if (batches.length === 0 && nextCursor === undefined) return null;
   return (
     <Panel title="Child batches" aside={<a href={to(["batches"], { parentId: id })}>All child batches</a>}>
-      {batches.length > 0 && <BatchTable batches={batches} label="Child batches" isNarrow />}
+      {batches.length > 0 && <BatchTable batches={batches} label="Child batches" />}
       {nextCursor !== undefined && <p class="pager">The list of all child batches may have more.</p>}
     </Panel>
   );
@@ -218,20 +165,6 @@ function Details({ batch }: { batch: Batch }): JSX.Element {
       <Fact name="Changed">
         <Time at={batch.updatedAt} reachable />
       </Fact>
-      <Fact name="Callbacks" tip="The callback tasks that the batch has created">
-        <span class="links">
-          {batch.called.length === 0 && <span class="none">None started</span>}
-          {batch.called.map(({ when, taskId }) =>
-            taskId === undefined ? (
-              <span key={when}>{capital(when)}</span>
-            ) : (
-              <a key={when} href={to(["tasks", taskId])}>
-                {capital(when)}
-              </a>
-            ),
-          )}
-        </span>
-      </Fact>
     </Facts>
   );
 }
@@ -244,13 +177,11 @@ function Commands({ id }: { id: string }): JSX.Element {
     "Search its tasks": "task list --batch",
   };
   return (
-    <Panel title="As a command">
-      <div class="body stack">
-        {Object.entries(commands).map(([label, words]) => (
-          <Command key={label} label={`${label} with codeq`} text={`codeq ${words} ${id}${tenantFlags()}`} />
-        ))}
-      </div>
-    </Panel>
+    <CommandPanel>
+      {Object.entries(commands).map(([label, words]) => (
+        <Command key={label} label={`${label} with codeq`} text={`codeq ${words} ${id}${tenantFlags()}`} />
+      ))}
+    </CommandPanel>
   );
 }
 
@@ -267,6 +198,7 @@ function Actions({ batch, reload }: { batch: Batch; reload: () => void }): JSX.E
       body: {},
       command: `codeq batch redrive ${batchId}`,
       hasAttempts: true,
+      hasSavedState: true,
     });
   return (
     <>

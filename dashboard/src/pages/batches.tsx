@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { BATCH_FILTERS, type Chosen, flagsOf, valuesIn } from "../filters";
 import { read } from "../http";
 import { useResource } from "../resource";
-import { place } from "../router";
+import { place, setQuery } from "../router";
 import type { BatchPage } from "../types";
 import { Command, Empty, Failed, Loading, tenantFlags } from "../ui/basics";
 import { PAGE_ROWS, Pager, StateTabs } from "../ui/list";
@@ -36,10 +36,13 @@ function BatchList(): JSX.Element {
   const { query } = place.value;
   const chosen = valuesIn(query, ["state", ...BATCH_FILTERS.map((filter) => filter.name)]);
   const cursor = query.get("cursor") ?? "";
+  const hasChildren = query.has("children");
+  const outermost = hasChildren || chosen.parentId !== undefined ? undefined : true;
+  const depthFlag = chosen.parentId !== undefined ? "" : hasChildren ? " --children" : " --outermost";
   const found = useResource(
-    JSON.stringify([chosen, cursor]),
+    JSON.stringify([chosen, outermost, cursor]),
     async (signal) =>
-      (await read<BatchPage>("v1/codeq/batches", { ...chosen, cursor, limit: PAGE_ROWS }, signal)).value,
+      (await read<BatchPage>("v1/codeq/batches", { ...chosen, outermost, cursor, limit: PAGE_ROWS }, signal)).value,
     EVERY_MS,
   );
   const page = found.value;
@@ -49,7 +52,18 @@ function BatchList(): JSX.Element {
         <h1 tabIndex={-1}>Batches</h1>
       </div>
       <StateTabs tabs={TABS} chosen={chosen.state ?? [""]} />
-      <FilterBar chosen={chosen} filters={BATCH_FILTERS} />
+      <FilterBar chosen={chosen} filters={BATCH_FILTERS}>
+        {chosen.parentId === undefined && (
+          <label class="check">
+            <input
+              type="checkbox"
+              checked={hasChildren}
+              onChange={() => setQuery({ children: hasChildren ? undefined : "true", cursor: undefined })}
+            />
+            Include child batches
+          </label>
+        )}
+      </FilterBar>
       {found.problem !== undefined && <Failed problem={found.problem} retry={found.reload} />}
       {page === undefined ? (
         found.problem === undefined && <Loading rows={12} />
@@ -71,7 +85,7 @@ function BatchList(): JSX.Element {
       {page !== undefined && page.batches.length > 0 && (
         <Command
           label="List these batches with codeq"
-          text={`codeq batch list${flagsOf(chosen, BATCH_FILTERS)}${tenantFlags()}`}
+          text={`codeq batch list${flagsOf(chosen, BATCH_FILTERS)}${depthFlag}${tenantFlags()}`}
         />
       )}
     </>

@@ -1,7 +1,7 @@
 /** The operations on many tasks that the API has. */
 import { type Chosen, bodyOf, flagsOf } from "../filters";
 import { quoted } from "../ui/basics";
-import { openBulk } from "../ui/bulk";
+import { type Bulk, openBulk } from "../ui/bulk";
 
 /** Operations on dead letters know the state, and do not accept it as a filter. */
 function without(filter: Chosen, ...names: readonly string[]): Chosen {
@@ -9,17 +9,34 @@ function without(filter: Chosen, ...names: readonly string[]): Chosen {
 }
 
 /** `what` completes the title, as in "Redrive 3 selected tasks". */
-export function redriveDead(what: string, filter: Chosen): void {
-  const dead = without(filter, "state");
+export function redriveTasks(what: string, filter: Chosen, states: readonly string[]): void {
   openBulk({
     title: `Redrive ${what}`,
     action: "Redrive",
     done: "redriven",
-    path: "v1/codeq/dlq/redrive",
-    body: { filter: bodyOf(dead) },
-    command: `codeq dlq redrive${flagsOf(dead)}`,
+    ...retryOf(filter, states),
     hasAttempts: true,
+    hasSavedState: true,
   });
+}
+
+export function runDelayed(filter: Chosen): void {
+  openBulk({
+    title: "Run all matching delayed tasks now",
+    action: "Run",
+    done: "made ready",
+    ...retryOf(filter, ["DELAYED"]),
+    hasSavedState: true,
+  });
+}
+
+function retryOf(filter: Chosen, states: readonly string[]): Pick<Bulk, "path" | "body" | "command"> {
+  const rest = without(filter, "state");
+  const body = { filter: bodyOf(rest) };
+  if (states.join() === "DEAD")
+    return { path: "v1/codeq/dlq/redrive", body, command: `codeq dlq redrive${flagsOf(rest)}` };
+  const command = `codeq task retry-many${flagsOf({ ...rest, state: [...states] })}`;
+  return { path: "v1/codeq/tasks/retry", body: { ...body, states }, command };
 }
 
 export function deleteDead(what: string, filter: Chosen): void {

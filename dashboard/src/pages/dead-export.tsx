@@ -1,4 +1,4 @@
-/** Saves dead letters with their payloads as NDJSON: one JSON object a line, with the letters that the server sends. */
+/** Saves dead letters or failed tasks with their payloads as NDJSON: one JSON object a line, with the letters that the server sends. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
@@ -16,7 +16,15 @@ const EXPORT_PAGE = 200;
 /** Letters that the browser collects before it saves the file. */
 const EXPORT_MAX = 256 * 1024 * 1024;
 
-export function Export({ chosen, why }: { chosen: Chosen; why: string | undefined }): JSX.Element {
+export function Export({
+  state,
+  chosen,
+  why,
+}: {
+  state: "DEAD" | "FAILED";
+  chosen: Chosen;
+  why: string | undefined;
+}): JSX.Element {
   const [progress, setProgress] = useState<number | undefined>();
   const running = useRef<AbortController | undefined>(undefined);
   const stop = (): void => running.current?.abort();
@@ -31,7 +39,7 @@ export function Export({ chosen, why }: { chosen: Chosen; why: string | undefine
     try {
       do {
         const query = { ...tenantsQuery(), ...chosen, cursor, limit: EXPORT_PAGE, include: "payload" };
-        const { value, text } = await read<TaskPage>("v1/codeq/dlq", query, signal);
+        const { value, text } = await read<TaskPage>("v1/codeq/tasks", { ...query, state, order: "-finished" }, signal);
         for (const task of elementTexts(memberText(text, "tasks") ?? "[]")) {
           lines.push(`${inOneLine(task)}\n`);
           size += task.length;
@@ -39,7 +47,7 @@ export function Export({ chosen, why }: { chosen: Chosen; why: string | undefine
         setProgress(lines.length);
         cursor = value.nextCursor;
       } while (cursor !== undefined && size < EXPORT_MAX);
-      download("dead-letters.ndjson", lines);
+      download(state === "DEAD" ? "dead-letters.ndjson" : "failed-tasks.ndjson", lines);
       const saved = plural(lines.length, "task");
       if (cursor === undefined) notify(`Saved ${saved}`);
       else

@@ -1,9 +1,9 @@
-/** Tasks without attempts left, grouped by their error, and the ways to bring them back. */
+/** Dead letters or failed tasks, grouped by their error, and the ways to bring them back. */
 import type { JSX } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
 
 import { isAllTenants, tenantsQuery } from "../access";
-import { count, plural } from "../format";
+import { capital, count, plural } from "../format";
 import { type Chosen, chosenIn, conditionsOf, readsPayloads } from "../filters";
 import { read } from "../http";
 import { errorText } from "../life";
@@ -11,7 +11,8 @@ import { inTenant, place, to } from "../router";
 import { useResource } from "../resource";
 import type { DeadGroup, DeadGroups } from "../types";
 import { Button, Empty, Failed, Loading, Table, Time } from "../ui/basics";
-import { deleteDead, redriveDead } from "./bulk-actions";
+import { StateTabs } from "../ui/list";
+import { deleteDead, redriveTasks } from "./bulk-actions";
 import { Export } from "./dead-export";
 import { FilterBar } from "./filter-bar";
 import { TaskResults, useTasks } from "./task-results";
@@ -19,45 +20,86 @@ import { TaskResults, useTasks } from "./task-results";
 const EVERY_MS = 5000;
 const GROUPS_MAX = 100;
 
+const KINDS = {
+  DEAD: {
+    noun: "dead letter",
+    meaning:
+      "A task comes here when all its attempts have failed. It waits for a week by default, and you can redrive it when the cause is repaired.",
+  },
+  FAILED: { noun: "failed task", meaning: "A task comes here when its worker ends it without a retry." },
+};
+
+const TABS = [
+  { state: "", text: "Dead letters" },
+  { state: "FAILED", text: "Failed tasks" },
+];
+
+interface Scope {
+  state: keyof typeof KINDS;
+  /** The other filters. */
+  chosen: Chosen;
+}
+
 export function DeadLetters(): JSX.Element {
+  const state = place.value.query.get("state") === "FAILED" ? "FAILED" : "DEAD";
+  const { noun } = KINDS[state];
   const typed = chosenIn(place.value.query, false);
   const chosen = conditionsOf(typed);
   const [isEmpty, setEmpty] = useState(false);
   // The server groups no tasks that it must search for.
   const isSearch = readsPayloads(chosen) || chosen.shortId !== undefined;
   const isFiltered = Object.keys(chosen).length > 0;
-  const what = isFiltered ? "the matching dead letters" : "all dead letters";
-  const none = isEmpty && !isSearch ? "There are no dead letters" : undefined;
+  const what = isFiltered ? `the matching ${noun}s` : `all ${noun}s`;
+  const none = isEmpty && !isSearch ? `There are no ${noun}s` : undefined;
   return (
     <>
       <div class="title">
         <h1 tabIndex={-1}>Dead letters</h1>
-        <Button icon="retry" kind="primary" needs="operate" why={none} onClick={() => redriveDead(what, chosen)}>
+        <Button
+          icon="retry"
+          kind="primary"
+          needs="operate"
+          why={none}
+          onClick={() => redriveTasks(what, chosen, [state])}
+        >
           Redrive {isFiltered ? "matching" : "all"}
         </Button>
-        <Export chosen={chosen} why={none} />
-        <Button icon="trash" needs="delete" why={none} onClick={() => deleteDead(what, chosen)}>
-          Delete {isFiltered ? "matching" : "all"}
-        </Button>
+        <Export state={state} chosen={chosen} why={none} />
+        {state === "DEAD" && (
+          <Button icon="trash" needs="delete" why={none} onClick={() => deleteDead(what, chosen)}>
+            Delete {isFiltered ? "matching" : "all"}
+          </Button>
+        )}
       </div>
+      <StateTabs tabs={TABS} chosen={[state === "DEAD" ? "" : state]} />
       <FilterBar chosen={typed} />
-      {isSearch ? <Found chosen={chosen} /> : <Grouped chosen={chosen} onLoad={setEmpty} />}
+      {isSearch ? (
+        <Found state={state} chosen={chosen} />
+      ) : (
+        <Grouped key={state} state={state} chosen={chosen} onLoad={setEmpty} />
+      )}
     </>
   );
 }
 
-function Found({ chosen }: { chosen: Chosen }): JSX.Element {
-  const tasks = useTasks({ ...chosen, state: ["DEAD"] });
-  return <TaskResults tasks={tasks} empty={<Empty icon="search" title="No dead letter matches" />} />;
+function Found({ state, chosen }: Scope): JSX.Element {
+  const tasks = useTasks({ ...chosen, state: [state] });
+  return <TaskResults tasks={tasks} empty={<Empty icon="search" title={`No ${KINDS[state].noun} matches`} />} />;
 }
 
-function Grouped({ chosen, onLoad }: { chosen: Chosen; onLoad: (isEmpty: boolean) => void }): JSX.Element {
+function Grouped({ state, chosen, onLoad }: Scope & { onLoad: (isEmpty: boolean) => void }): JSX.Element {
+  const { noun, meaning } = KINDS[state];
   const found = useResource(
     JSON.stringify(chosen),
     // One group more than the page shows reveals that there are more.
     async (signal) =>
-      (await read<DeadGroups>("v1/codeq/dlq/groups", { ...tenantsQuery(), ...chosen, limit: GROUPS_MAX + 1 }, signal))
-        .value,
+      (
+        await read<DeadGroups>(
+          "v1/codeq/dlq/groups",
+          { ...tenantsQuery(), ...chosen, state, limit: GROUPS_MAX + 1 },
+          signal,
+        )
+      ).value,
     EVERY_MS,
   );
   const groups = found.value?.groups.slice(0, GROUPS_MAX);
@@ -73,25 +115,20 @@ function Grouped({ chosen, onLoad }: { chosen: Chosen; onLoad: (isEmpty: boolean
       {groups === undefined ? (
         found.problem === undefined && <Loading />
       ) : (
-        <section class={`panel${found.isPrevious ? " rows-old" : ""}`} aria-label="Dead letters by error">
+        <section class={`panel${found.isPrevious ? " rows-old" : ""}`} aria-label={`${capital(noun)}s by error`}>
           {isEmpty ? (
-            <Empty icon="completed" title={isFiltered ? "No dead letter matches" : "No dead letters"}>
-              {!isFiltered && (
-                <p>
-                  A task comes here when all its attempts have failed. It waits for a week by default, and you can
-                  redrive it when the cause is repaired.
-                </p>
-              )}
+            <Empty icon="completed" title={isFiltered ? `No ${noun} matches` : `No ${noun}s`}>
+              {!isFiltered && <p>{meaning}</p>}
             </Empty>
           ) : (
             <>
               <header>
                 <h2>
-                  {plural(total, "dead letter")} in {plural(groups.length, "group")}
+                  {plural(total, noun)} in {plural(groups.length, "group")}
                   {isPartial && " so far: the search stopped at its limit"}
                 </h2>
               </header>
-              <Groups groups={groups} chosen={chosen} />
+              <Groups state={state} groups={groups} chosen={chosen} />
               {hasMore && (
                 <p class="pager">
                   These are the {GROUPS_MAX} largest groups. Filter to see others. The buttons at the top also act on
@@ -106,10 +143,10 @@ function Grouped({ chosen, onLoad }: { chosen: Chosen; onLoad: (isEmpty: boolean
   );
 }
 
-function Groups({ groups, chosen }: { groups: readonly DeadGroup[]; chosen: Chosen }): JSX.Element {
+function Groups({ groups, state, chosen }: Scope & { groups: readonly DeadGroup[] }): JSX.Element {
   return (
     <Table
-      label="Dead letters by error"
+      label={`${capital(KINDS[state].noun)}s by error`}
       class="groups"
       columns={[
         { name: "Error" },
@@ -122,15 +159,26 @@ function Groups({ groups, chosen }: { groups: readonly DeadGroup[]; chosen: Chos
       ]}
     >
       {groups.map((group) => {
-        const filter: Chosen = { ...chosen, command: [group.command], fingerprint: [group.fingerprint] };
+        // If the page shows one variant, the fingerprint of its group would select the others too.
+        const fingerprint = (groups.length === 1 ? chosen.fingerprint : undefined) ?? [group.fingerprint];
+        const filter: Chosen = { ...chosen, command: [group.command], fingerprint };
         const tenant = isAllTenants() ? group.tenantId : undefined;
         return (
           <tr key={`${group.tenantId} ${group.command} ${group.fingerprint}`}>
             <th scope="row" class="error">
-              <a href={to(["tasks"], { state: "DEAD", ...filter, tenant })}>
-                {group.errorSummary ?? (group.error === "" ? "No error message" : errorText(group.error))}
+              <a href={to(["tasks"], { state, ...filter, tenant })}>
+                {errorText(group.title ?? group.errorSummary ?? group.error) || "No error message"}
               </a>
+              {group.location !== undefined && (
+                <small>
+                  in <code>{group.location}</code>
+                </small>
+              )}
               <small class="narrow-only">{group.command}</small>
+              <Variants
+                group={group}
+                addressOf={(variant) => to(["dead"], { state, ...filter, fingerprint: variant, tenant })}
+              />
             </th>
             {tenant !== undefined && (
               <td>
@@ -154,7 +202,7 @@ function Groups({ groups, chosen }: { groups: readonly DeadGroup[]; chosen: Chos
                 needs="operate"
                 icon="retry"
                 label="Redrive"
-                onClick={() => redriveDead(`${plural(group.count, "task")} of ${group.command}`, filter)}
+                onClick={() => redriveTasks(`${plural(group.count, "task")} of ${group.command}`, filter, [state])}
               >
                 <span class="wide-only">Redrive</span>
               </Button>
@@ -163,5 +211,41 @@ function Groups({ groups, chosen }: { groups: readonly DeadGroup[]; chosen: Chos
         );
       })}
     </Table>
+  );
+}
+
+/** More variants are folded: they usually differ only by an id. */
+const VARIANTS_OPEN_MAX = 3;
+
+/** The different messages of a group. Each leads to this page with its tasks alone. */
+function Variants({
+  group,
+  addressOf,
+}: {
+  group: DeadGroup;
+  addressOf: (fingerprint: string) => string;
+}): JSX.Element | null {
+  const { variants, otherCount } = group;
+  if (variants === undefined) return null;
+  return (
+    <details class="variants" open={variants.length <= VARIANTS_OPEN_MAX}>
+      <summary>
+        {otherCount !== undefined && "More than "}
+        {plural(variants.length, "variant")}
+      </summary>
+      <ul>
+        {variants.map((variant) => (
+          <li key={variant.fingerprint}>
+            <span>{count(variant.count)} ×</span>{" "}
+            <a href={addressOf(variant.fingerprint)}>{variant.message || "No error message"}</a>
+          </li>
+        ))}
+        {otherCount !== undefined && (
+          <li>
+            <span>{count(otherCount)} ×</span> other messages
+          </li>
+        )}
+      </ul>
+    </details>
   );
 }

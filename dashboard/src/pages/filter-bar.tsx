@@ -1,5 +1,5 @@
 /** Filters as fields. They live in the address of the page. */
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { refusalOf } from "../access";
@@ -17,9 +17,11 @@ const whyNot = (filter: FilterInput): string | undefined =>
 export function FilterBar({
   chosen,
   filters = FILTERS,
+  children,
 }: {
   chosen: Chosen;
   filters?: readonly FilterInput[];
+  children?: ComponentChildren;
 }): JSX.Element {
   const hidden = filters.filter((filter) => filter.isDirect !== true && filter.isFromLink !== true);
   // A field shows one value, but the address can have several.
@@ -42,6 +44,7 @@ export function FilterBar({
     <div class="filters">
       <div class="bar">
         {filters.filter((filter) => filter.isDirect === true).map(field)}
+        {children}
         {hidden.length > 0 && (
           <Button icon="settings" pressed={isOpen} onClick={() => setOpen(!isOpen)}>
             More filters

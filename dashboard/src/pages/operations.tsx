@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
-import { perSecond } from "../format";
+import { perSecond, statesText } from "../format";
 import { problemOf, read, request } from "../http";
 import { subscribe } from "../live";
 import { place } from "../router";
@@ -10,16 +10,24 @@ import { useResource } from "../resource";
 import type { OperationKind } from "../names";
 import type { Operation, OperationPage } from "../types";
 import { Badge, Button, Command, Empty, Failed, Loading, Table, Time, tenantFlags } from "../ui/basics";
-import { Progress, StopButton } from "../ui/bulk";
+import { Obstacles, Progress, StopButton } from "../ui/bulk";
 import { PAGE_ROWS, Pager } from "../ui/list";
 import { notify } from "../ui/notices";
 
 const KINDS: Record<OperationKind, { text: string; done: string }> = {
   "dlq.redrive": { text: "Redrive dead letters", done: "redriven" },
   "dlq.purge": { text: "Delete dead letters", done: "deleted" },
-  "queue.purge": { text: "Delete waiting tasks", done: "deleted" },
+  "queue.purge": { text: "Delete ready and delayed tasks", done: "deleted" },
   "tasks.cancel": { text: "Cancel tasks", done: "cancelled" },
 };
+
+/** Every retry has the kind `dlq.redrive`. */
+function wordsOf({ kind, request: sent }: Operation): { text: string; done: string } {
+  const states = (sent as { states?: string[] | null } | null)?.states ?? ["DEAD"];
+  if (kind !== "dlq.redrive" || states.join() === "DEAD") return KINDS[kind];
+  if (states.join() === "DELAYED") return { text: "Run delayed tasks now", done: "made ready" };
+  return { ...KINDS[kind], text: `Redrive ${statesText(states)} tasks` };
+}
 
 const TONES = { RUNNING: "leased", STOPPED: "warn", SUCCEEDED: "good", FAILED: "bad" } as const;
 const WORDS = { RUNNING: "Running", STOPPED: "Stopped", SUCCEEDED: "Finished", FAILED: "Failed" } as const;
@@ -84,14 +92,17 @@ function List({ operations, reload }: { operations: readonly Operation[]; reload
       {operations.map((operation) => (
         <tr key={operation.operationId}>
           <th scope="row">
-            {KINDS[operation.kind].text}
+            {wordsOf(operation).text}
             <small class="filter">{filterText(operation)}</small>
+            <div class="filter fine narrow-only">
+              <Obstacles operation={operation} />
+            </div>
           </th>
           <td>
             <Badge tone={TONES[operation.state]}>{WORDS[operation.state]}</Badge>
           </td>
           <td class="wide-only">
-            <Progress operation={operation} done={KINDS[operation.kind].done} />
+            <Progress operation={operation} done={wordsOf(operation).done} />
           </td>
           <td class="number wide-only">
             <Time at={operation.startedAt} />

@@ -188,12 +188,16 @@ function Figures({ overview }: { overview: Resource<OverviewData> }): JSX.Elemen
 const BUSIEST = 8;
 const BUSIEST_EVERY_MS = 5000;
 
+const isBusy = (queue: Queue): boolean =>
+  queue.ready + queue.retrying + queue.inProgress + (queue.outPerSecond ?? 0) > 0;
+
 function Busiest(): JSX.Element {
   const busiest = useResource(
     "busiest",
     async (signal) =>
-      (await read<QueuePage>("v1/codeq/queues", { order: "-out", limit: BUSIEST, include: "series" }, signal)).value
-        .queues,
+      (
+        await read<QueuePage>("v1/codeq/queues", { order: "-busy", limit: BUSIEST, include: "series" }, signal)
+      ).value.queues.filter(isBusy),
     BUSIEST_EVERY_MS,
   );
   return (
@@ -204,6 +208,8 @@ function Busiest(): JSX.Element {
         ) : (
           <Failed problem={busiest.problem} retry={busiest.reload} />
         )
+      ) : busiest.value.length === 0 ? (
+        <p class="body none">All queues are idle</p>
       ) : (
         <Table
           label="Busiest queues"
@@ -213,6 +219,8 @@ function Busiest(): JSX.Element {
             { name: "In/s", class: "number" },
             { name: "Out/s", class: "number" },
             { name: "Ready", class: "number" },
+            { name: "Leased", class: "number wide-only" },
+            { name: "Retrying", class: "number wide-only" },
             { name: "Oldest ready", class: "number wide-only" },
             { name: "Dead", class: "number wide-only" },
           ]}
@@ -246,6 +254,12 @@ function BusyRow({ queue }: { queue: Queue }): JSX.Element {
       <td class="number">{perSecond(queue.outPerSecond)}</td>
       <td class="number">
         <Quantity value={queue.ready} />
+      </td>
+      <td class="number wide-only">
+        <Quantity value={queue.inProgress} />
+      </td>
+      <td class="number wide-only">
+        <Quantity value={queue.retrying} />
       </td>
       <td class="number wide-only">
         <Quantity value={queue.oldestReadyAgeMs ?? 0}>

@@ -10,7 +10,7 @@ import { go, to } from "../router";
 import { notCopied, optionFlags, optionTexts, optionsOf } from "../task-options";
 import type { Queue, QueuePage, Task } from "../types";
 import { Fact, Facts, tenantFlags, quoted } from "../ui/basics";
-import { ActionDialog, Field, openDialog } from "../ui/dialog";
+import { ActionDialog, ClearSteps, Field, openDialog } from "../ui/dialog";
 
 const MINUTE_S = 60;
 
@@ -257,17 +257,23 @@ function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: 
   const waits = task.state !== "DEAD";
   const mistake = mistakeIn(payload);
   const isNew = payload !== rest.payload;
+  const [choice, setChoice] = useState<boolean | undefined>();
+  const hasSteps = task.savedState !== undefined;
+  const clears = choice ?? isNew;
+  const savedState = hasSteps && (clears || isNew) ? (clears ? "clear" : "keep") : undefined;
   // Only what has changed: the rest may have changed meanwhile.
-  const numbers = {
+  const changes = {
+    savedState,
     ...(priority === String(task.priority ?? 0) ? {} : { priority: Number(priority) }),
     ...(delay === "" ? {} : { delaySeconds: Number(delay) }),
     ...(attempts === String(task.maxAttempts) ? {} : { maxAttempts: Number(attempts) }),
   };
   const flags = [
     isNew ? ` --payload ${quoted(payload)}` : "",
-    numbers.priority === undefined ? "" : ` --priority ${priority}`,
-    numbers.delaySeconds === undefined ? "" : ` --delay ${delay}s`,
-    numbers.maxAttempts === undefined ? "" : ` --max-attempts ${attempts}`,
+    savedState === undefined ? "" : ` --saved-state ${savedState}`,
+    changes.priority === undefined ? "" : ` --priority ${priority}`,
+    changes.delaySeconds === undefined ? "" : ` --delay ${delay}s`,
+    changes.maxAttempts === undefined ? "" : ` --max-attempts ${attempts}`,
   ].join("");
   return (
     <ActionDialog
@@ -276,15 +282,17 @@ function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: 
       why={mistake !== undefined ? "The payload is not valid JSON" : flags === "" ? "Nothing has changed" : undefined}
       command={`codeq task edit ${task.id}${flags}${tenantFlags()}`}
       act={async () => {
-        const rest = JSON.stringify(numbers).slice(1);
+        const rest = JSON.stringify(changes).slice(1);
         await request<Task>("PATCH", `v1/codeq/tasks/${task.id}`, {
-          body: isNew ? `{"payload":${payload}${rest === "}" ? "" : ","}${rest}` : numbers,
+          body: isNew ? `{"payload":${payload}${rest === "}" ? "" : ","}${rest}` : changes,
         });
         then();
-        return "The task is changed";
+        return `The task is changed${savedState === "clear" ? ", and its saved steps are cleared" : ""}`;
       }}
     >
       <PayloadField value={payload} onInput={setPayload} />
+      {hasSteps && <ClearSteps clears={clears} onChange={setChoice} />}
+      {savedState === "keep" && <p class="notice warn">The steps will return the values of the former payload.</p>}
       <div class="pair">
         {waits && (
           <>

@@ -59,7 +59,11 @@ export function QueueDetail({ name }: { name: string }): JSX.Element {
             {queue.paused ? "Resume" : "Pause"}
           </Button>
         )}
-        <Button icon="trash" needs="delete" onClick={() => deleteWaiting(`the waiting tasks of ${name}`, name, {})}>
+        <Button
+          icon="trash"
+          needs="delete"
+          onClick={() => deleteWaiting(`the ready and delayed tasks of ${name}`, name, {})}
+        >
           Purge
         </Button>
       </div>

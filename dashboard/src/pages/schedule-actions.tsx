@@ -224,7 +224,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
           value={every}
           onInput={setEvery}
           placeholder="15m"
-          hint="The runs are at its multiples since 1970 in UTC, for 15m at each quarter of an hour"
+          hint="A new interval counts from the start. Without one, it counts from 1970 in UTC: 15m runs at each quarter of an hour"
         />
       )}
       <div class="field">

@@ -4,7 +4,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import type { Attempt } from "../attempts";
 import { bytes, duration, plural } from "../format";
-import { errorText } from "../life";
+import { errorText, withoutType } from "../life";
 import { now } from "../live";
 import { to } from "../router";
 import type { AttemptLog, Task } from "../types";
@@ -74,7 +74,9 @@ function Item({ task, attempt, isOpen }: { task: Task; attempt: Attempt; isOpen:
   const hasMore = hasError || log !== undefined;
   const isExpanded = hasMore && (choice ?? isOpen);
   const { word, tone } = outcomeOf(attempt);
-  const summary = [errorType, isShort(reason ?? "") ? errorText(reason ?? "") : ""].filter(Boolean).join(": ");
+  const summary = [errorType, isShort(reason ?? "") ? errorText(withoutType(reason ?? "", errorType)) : ""]
+    .filter(Boolean)
+    .join(": ");
   return (
     <li aria-label={`Attempt ${attempt.attempt ?? ""}`}>
       <div class="attempt">
@@ -102,7 +104,7 @@ function Item({ task, attempt, isOpen }: { task: Task; attempt: Attempt; isOpen:
         </label>
       )}
       {isExpanded && (
-        <div class="beside">
+        <div class="stack">
           {hasError && <ErrorText message={reason} type={errorType} stack={errorStack} owner={name} />}
           {log !== undefined && <Log log={log} owner={name} isLive={isRunning} />}
         </div>

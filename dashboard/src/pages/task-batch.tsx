@@ -2,13 +2,13 @@
 import type { JSX } from "preact";
 
 import { MEMBERS_MAX, type Member, readBatch, readMembers, sizeOf } from "../batch";
-import { count } from "../format";
+import { count, referenceIn, shortId } from "../format";
 import { dependentsOf } from "../graph";
 import { useResource } from "../resource";
 import { to } from "../router";
-import type { Dependency, Task } from "../types";
-import { Fact, Facts, Failed, Panel, StateBadge } from "../ui/basics";
-import { MemberBadge, MemberName, placeOf } from "./batch-members";
+import type { Dependency, Task, Waiting } from "../types";
+import { Fact, Facts, Failed, Panel } from "../ui/basics";
+import { MemberBadge, MemberName, placeOf } from "./batch-member";
 import { BatchBadge } from "./batch-table";
 
 const EVERY_MS = 4000;
@@ -18,14 +18,15 @@ export function TaskBatch({ task, id }: { task: Task; id: string }): JSX.Element
     id,
     async (signal) => {
       const batch = await readBatch(id, signal);
-      const page = sizeOf(batch) <= MEMBERS_MAX ? await readMembers(id, "", signal) : undefined;
+      const page = sizeOf(batch) <= MEMBERS_MAX ? await readMembers(batch, {}, signal) : undefined;
       return { batch, members: page?.isWhole === true ? page.members : undefined };
     },
     EVERY_MS,
   );
   const isGone = found.problem?.code === "batch_not_found";
   const { batch, members } = (isGone ? undefined : found.value) ?? {};
-  const own = members?.find((member) => member.taskId === task.id);
+  const own = members?.find((member) => member.taskId === task.id || member.number === referenceIn(task.id)?.number);
+  const parent = members?.find((member) => member.number === own?.parent);
   const callback = batch?.called.find((called) => called.taskId === task.id);
   return (
     <Panel title="Batch" aside={batch !== undefined && <BatchBadge batch={batch} />}>
@@ -48,10 +49,20 @@ export function TaskBatch({ task, id }: { task: Task; id: string }): JSX.Element
               </small>
             )}
           </Fact>
+          {task.parentTaskId !== undefined && (
+            <Fact name="Added by">
+              {parent === undefined ? (
+                <a href={to(["tasks", task.parentTaskId])}>{shortId(task.parentTaskId)}</a>
+              ) : (
+                <MemberName member={parent} />
+              )}
+            </Fact>
+          )}
           {own !== undefined && members !== undefined ? (
             <Neighbours own={own} members={members} />
           ) : (
             <>
+              {task.waiting !== undefined && <Awaited waiting={task.waiting} />}
               {task.dependsOn !== undefined && <Inputs dependencies={task.dependsOn} />}
               {batch !== undefined && members === undefined && callback === undefined && (
                 <Fact name="Needed by">
@@ -73,7 +84,7 @@ function Neighbours({ own, members }: { own: Member; members: readonly Member[] 
   const item = (member: Member): JSX.Element => (
     <li key={member.number}>
       <MemberName member={member} /> <MemberBadge member={member} />
-      {member.task === undefined && <small>{placeOf(member)}</small>}
+      {member.task === undefined && member.state !== "WAITING" && <small>{placeOf(member)}</small>}
     </li>
   );
   return (
@@ -107,10 +118,34 @@ function Inputs({ dependencies }: { dependencies: readonly Dependency[] }): JSX.
   return (
     <Fact name="Depends on">
       <ul class="related" aria-label="Depends on">
-        {dependencies.map(({ name, taskId, state }) => (
+        {dependencies.map(({ name, taskId, childBatchId, state, skipped, error }) => (
           <li key={name}>
-            {taskId === "" ? <span>{name}</span> : <a href={to(["tasks", taskId])}>{name}</a>}{" "}
-            <StateBadge task={{ state: state ?? "COMPLETED" }} />
+            {childBatchId !== undefined ? (
+              <a href={to(["batches", childBatchId])}>{name || "Child batch"}</a>
+            ) : taskId === "" ? (
+              <span>{name}</span>
+            ) : (
+              <a href={to(["tasks", taskId])}>{name || shortId(taskId)}</a>
+            )}{" "}
+            <MemberBadge member={{ state: state ?? "COMPLETED", skipped }} />
+            {error !== undefined && <small class="remark">{error}</small>}
+          </li>
+        ))}
+      </ul>
+    </Fact>
+  );
+}
+
+/** The dependencies of a waiting task, which knows only their references. */
+function Awaited({ waiting: { dependsOn = [], dependsOnAll = false } }: { waiting: Waiting }): JSX.Element | null {
+  if (dependsOn.length === 0 && !dependsOnAll) return null;
+  return (
+    <Fact name="Depends on">
+      <ul class="related" aria-label="Depends on">
+        {dependsOnAll && <li>All other tasks</li>}
+        {dependsOn.map((reference) => (
+          <li key={reference}>
+            <a href={to(["tasks", reference])}>{shortId(reference)}</a>
           </li>
         ))}
       </ul>

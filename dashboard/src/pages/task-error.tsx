@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 
 import { read } from "../http";
-import { errorText } from "../life";
+import { errorText, withoutType } from "../life";
 import { useResource } from "../resource";
 import { to } from "../router";
 import type { DeadGroups, Task } from "../types";
@@ -49,12 +49,13 @@ export function ErrorText({ message = "", type, stack, owner }: ErrorProps): JSX
   const hasLines = message.trim().includes("\n");
   // The message of a program under `codeq worker run` is the end of its stack trace.
   const isRepeated = hasLines && stack?.includes(message.trim()) === true;
-  const whole = [type, isRepeated ? "" : message, stack].filter(Boolean).join("\n");
+  const whole = [type, isRepeated ? "" : withoutType(message, type), stack].filter(Boolean).join("\n");
   return (
     <div class="failure">
       <div class="caption small">
         <p>
-          {type !== undefined && <code class="error-type">{type}</code>} {!hasLines && errorText(message)}
+          {type !== undefined && <code class="error-type">{type}</code>}{" "}
+          {!hasLines && errorText(withoutType(message, type))}
         </p>
         <Button kind="quiet" icon="copy" label={`Copy the error of ${owner}`} onClick={() => copy(whole)} />
       </div>
@@ -73,15 +74,18 @@ function Trace({ text, label }: { text: string; label: string }): JSX.Element {
   );
 }
 
-/** Leads from a dead letter to those of its queue with the same error. Only its group knows its fingerprint. */
+/** Leads from a dead or failed task to those of its queue with the same error. Only its group knows its fingerprint. */
 export function SameError({ task }: { task: Task }): JSX.Element | null {
+  const state = task.state === "FAILED" ? task.state : undefined;
   const found = useResource(
     `${task.id} ${task.updatedAt}`,
-    async (signal) => (await read<DeadGroups>("v1/codeq/dlq/groups", { ids: task.id }, signal)).value.groups[0],
+    async (signal) => (await read<DeadGroups>("v1/codeq/dlq/groups", { ids: task.id, state }, signal)).value.groups[0],
     Infinity,
   );
   if (found.value === undefined) return null;
   return (
-    <a href={to(["dead"], { fingerprint: found.value.fingerprint })}>All dead letters of this queue with this error</a>
+    <a href={to(["dead"], { state, fingerprint: found.value.fingerprint })}>
+      All {state === undefined ? "dead letters" : "failed tasks"} of this queue with this error
+    </a>
   );
 }

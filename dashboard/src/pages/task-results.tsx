@@ -13,12 +13,15 @@ import type { Task, TaskPage } from "../types";
 import { Button, Empty, Failed, Loading } from "../ui/basics";
 import { PAGE_ROWS, Pager } from "../ui/list";
 import { SelectionBar } from "./task-selection";
-import { TaskTable } from "./task-table";
+import { TaskTable, hasStarted } from "./task-table";
 
 /** Lists of these states begin with the task that ended last: it may have been created long ago. */
 const BY_END = ["FAILED", "DEAD", "CANCELLED"];
 
 const isByEnd = ({ state }: Chosen): boolean => state?.length === 1 && BY_END.includes(state[0] ?? "");
+
+/** The server lists waiting tasks only on request. */
+const ALL_STATES = ["WAITING", "DELAYED", "READY", "LEASED", "COMPLETED", ...BY_END];
 
 const EVERY_MS = 4000;
 
@@ -41,19 +44,20 @@ export function useTasks(conditions: Chosen): Tasks {
   const [isSettled, setSettled] = useState(false);
   const isLong = readsPayloads(conditions);
   const list = { ...tenantsQuery(), ...conditions, order: isByEnd(conditions) ? "-finished" : "-created" };
-  const query = { ...list, ...previewQuery() };
+  const query = { state: ALL_STATES, ...list, ...previewQuery() };
   const first = useResource(
     JSON.stringify([conditions, cursor]),
     async (signal) => {
       const { value } = await read<TaskPage>("v1/codeq/tasks", { ...query, cursor, limit: PAGE_ROWS }, signal);
-      setSettled(value.tasks.length > 0 || value.partial === true);
+      // A waiting task has no id by which its row could be updated.
+      setSettled((value.tasks.length > 0 && value.tasks.every(hasStarted)) || value.partial === true);
       return value;
     },
     isSettled || isLong ? Infinity : EVERY_MS,
   );
   const search = useSearch(first.isPrevious ? undefined : first.value, query, PAGE_ROWS);
   const found = search.page ?? first.value;
-  const ids = found?.tasks.map((task) => task.id) ?? [];
+  const ids = found?.tasks.filter(hasStarted).map((task) => task.id) ?? [];
   const [top] = found?.tasks ?? [];
   const since = isByEnd(conditions) ? { finishedAfter: top?.finishedAt } : { createdAfter: top?.createdAt };
   const changed = useResource(
@@ -75,7 +79,8 @@ export function useTasks(conditions: Chosen): Tasks {
   const current = changed.isPrevious ? undefined : changed.value;
   // A task that a complete answer lacks has been deleted.
   const isComplete = current !== undefined && !current.isPartial;
-  const updated = (task: Task): Task | undefined => current?.tasks.get(task.id) ?? (isComplete ? undefined : task);
+  const updated = (task: Task): Task | undefined =>
+    current?.tasks.get(task.id) ?? (isComplete && hasStarted(task) ? undefined : task);
   const page = found && { ...found, tasks: found.tasks.flatMap((task) => updated(task) ?? []) };
   const isEmptied = ids.length > 0 && page?.tasks.length === 0;
   const { reload, isPrevious } = first;
@@ -132,7 +137,7 @@ export function TaskResults({ tasks, empty }: { tasks: Tasks; empty: JSX.Element
       {ticked.length > 0 && page !== undefined && (
         <SelectionBar
           tasks={ticked}
-          hasMore={page.nextCursor !== undefined && ticked.length === page.tasks.length}
+          hasMore={page.nextCursor !== undefined && ticked.length === page.tasks.filter(hasStarted).length}
           chosen={conditions}
           clear={() => setSelected(new Set())}
           reload={reload}

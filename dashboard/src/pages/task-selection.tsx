@@ -3,13 +3,13 @@ import type { JSX } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
 
 import type { Chosen } from "../filters";
-import { plural } from "../format";
+import { plural, statesText } from "../format";
 import { problemOf, request } from "../http";
 import type { State } from "../names";
 import type { Task } from "../types";
 import { Button } from "../ui/basics";
 import { notify } from "../ui/notices";
-import { cancelTasks, deleteDead, deleteWaiting, redriveDead } from "./bulk-actions";
+import { cancelTasks, deleteDead, deleteWaiting, redriveTasks, runDelayed } from "./bulk-actions";
 
 interface SelectionProps {
   tasks: readonly Task[];
@@ -35,6 +35,14 @@ export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: Selectio
     isAll ? states.some((one) => one === state) : tasks.every((task) => states.includes(task.state));
   const isOneQueue = isAll ? chosen.command?.length === 1 : queues.size === 1;
   const isDead = are("DEAD");
+  /** The selected ones among `states`. A list of all states has `otherwise`. */
+  const among = (states: readonly State[], otherwise = states): readonly State[] =>
+    isAll && chosen.state === undefined
+      ? otherwise
+      : states.filter((one) => (isAll ? chosen.state?.includes(one) : tasks.some((task) => task.state === one)));
+  // Most tasks are cancelled on purpose, so they run again only if the user has chosen them.
+  const ended = among(["DEAD", "FAILED", "CANCELLED"], ["DEAD", "FAILED"]);
+  const endedText = are(...ended) ? what : `the ${statesText(ended)} ones of ${what}`;
   const act = (open: () => void) => () => {
     open();
     clear();
@@ -49,26 +57,29 @@ export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: Selectio
           </Button>
         )}
       </p>
-      {isDead ? (
-        <Button icon="retry" needs="operate" onClick={act(() => redriveDead(what, filter))}>
-          Redrive
-        </Button>
-      ) : (
-        <Button
-          icon="retry"
-          needs="operate"
-          why={
-            isAll
-              ? "Only dead letters can be retried all at once"
-              : are("DELAYED", "FAILED", "CANCELLED", "DEAD")
-                ? undefined
-                : "Select only delayed, failed, dead or cancelled tasks"
-          }
-          onClick={() => retryEach(tasks).then(clear).then(reload)}
-        >
-          Retry now
-        </Button>
-      )}
+      <Button
+        icon="retry"
+        needs="operate"
+        why={ended.length > 0 ? undefined : "Select dead, failed or cancelled tasks"}
+        onClick={act(() => redriveTasks(endedText, filter, ended))}
+      >
+        Redrive
+      </Button>
+      <Button
+        icon="play"
+        needs="operate"
+        why={among(["DELAYED"]).length > 0 ? undefined : "Select delayed tasks"}
+        onClick={
+          isAll
+            ? act(() => runDelayed(filter))
+            : () =>
+                runEach(tasks.filter((task) => task.state === "DELAYED"))
+                  .then(clear)
+                  .then(reload)
+        }
+      >
+        Run now
+      </Button>
       <Button
         icon="cancelled"
         needs="operate"
@@ -85,7 +96,7 @@ export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: Selectio
         why={
           isDead || (isOneQueue && are("READY", "DELAYED"))
             ? undefined
-            : "Select only dead letters, or only waiting tasks of one queue"
+            : "Select only dead letters, or only ready and delayed tasks of one queue"
         }
         onClick={act(() => (isDead ? deleteDead(what, filter) : deleteWaiting(what, queue, filter)))}
       >
@@ -96,26 +107,25 @@ export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: Selectio
   );
 }
 
-/** Retries tasks one by one: only dead letters have an operation for many. */
-async function retryEach(tasks: readonly Task[]): Promise<void> {
+/** The tasks of one page need no operation. */
+async function runEach(tasks: readonly Task[]): Promise<void> {
   let done = 0;
   let reason = "";
   for (const task of tasks) {
     try {
-      await retry(task);
+      await runNow(task);
       done += 1;
     } catch (error) {
       reason = problemOf(error).detail;
     }
   }
   notify(
-    `${plural(done, "task")} will run again${done < tasks.length ? `, ${tasks.length - done} not: ${reason}` : ""}`,
+    `${plural(done, "delayed task")} will run now${done < tasks.length ? `, ${tasks.length - done} not: ${reason}` : ""}`,
     done === tasks.length ? "good" : "bad",
   );
 }
 
-/** Lets a task run now: again if it has ended, earlier if it waits. */
-export async function retry(task: Task): Promise<void> {
-  if (task.state === "DELAYED") await request("PATCH", `v1/codeq/tasks/${task.id}`, { body: { delaySeconds: 0 } });
-  else await request("POST", `v1/codeq/tasks/${task.id}/redrive`, { body: {} });
+/** Ends the delay of a task. */
+export async function runNow(task: Task): Promise<void> {
+  await request("PATCH", `v1/codeq/tasks/${task.id}`, { body: { delaySeconds: 0 } });
 }

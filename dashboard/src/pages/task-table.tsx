@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 
 import { isAllTenants } from "../access";
 import { shortId } from "../format";
-import { errorText } from "../life";
+import { errorText, waitingText } from "../life";
 import { now } from "../live";
 import { inTenant, to } from "../router";
 import type { Task } from "../types";
@@ -14,6 +14,9 @@ export interface Selection {
   set: (ids: ReadonlySet<string>) => void;
 }
 
+/** A task that waits in its batch has no id, so no action on many tasks applies to it. */
+export const hasStarted = (task: Task): boolean => task.state !== "WAITING";
+
 export function TaskTable(props: {
   tasks: readonly Task[];
   label: string;
@@ -23,7 +26,8 @@ export function TaskTable(props: {
   selection?: Selection;
 }): JSX.Element {
   const { tasks, selection } = props;
-  const isAll = selection !== undefined && tasks.length > 0 && tasks.every((task) => selection.ids.has(task.id));
+  const started = tasks.filter(hasStarted);
+  const isAll = selection !== undefined && started.length > 0 && started.every((task) => selection.ids.has(task.id));
   const isSome = selection !== undefined && !isAll && tasks.some((task) => selection.ids.has(task.id));
   return (
     <Region label={props.label}>
@@ -37,8 +41,9 @@ export function TaskTable(props: {
                     type="checkbox"
                     aria-label="Select all tasks of this page"
                     checked={isAll}
+                    disabled={started.length === 0}
                     indeterminate={isSome}
-                    onChange={() => selection.set(new Set(isAll ? [] : tasks.map((task) => task.id)))}
+                    onChange={() => selection.set(new Set(isAll ? [] : started.map((task) => task.id)))}
                   />
                 </label>
               </th>
@@ -97,9 +102,10 @@ function Row({
     <tr class={isSelected ? "selected" : ""}>
       {selection !== undefined && (
         <td class="pick">
-          <label>
+          <label data-tip={hasStarted(task) ? undefined : "It waits in its batch. Open it to skip it"}>
             <input
               type="checkbox"
+              disabled={!hasStarted(task)}
               aria-label={`Select task ${shortId(task.id)}`}
               checked={isSelected}
               onChange={toggle}
@@ -109,7 +115,7 @@ function Row({
       )}
       <th scope="row" class="what">
         <a href={to(["tasks", task.id], { tenant: isAllTenants() ? task.tenantId : undefined })} data-tip={task.id}>
-          {!isOneQueue && <b>{task.command}</b>} <code>{shortId(task.id)}</code>
+          {!isOneQueue && <b>{task.command}</b>} <code class="long">{task.waiting?.name ?? shortId(task.id)}</code>
         </a>
         {task.payloadPreview !== undefined && <code class="preview">{task.payloadPreview}</code>}
         {task.labels !== undefined && (
@@ -132,7 +138,7 @@ function Row({
         <Details task={task} />
       </td>
       <td class="number wide-only">
-        {task.attempts ?? 0} <small>of {task.maxAttempts}</small>
+        {task.attempts ?? 0} {task.maxAttempts > 0 && <small>of {task.maxAttempts}</small>}
       </td>
       <td class="number wide-only">{(task.priority ?? 0) === 0 ? <span class="zero">0</span> : task.priority}</td>
       <td class="number wide-only">
@@ -146,6 +152,7 @@ function Row({
 function Details({ task }: { task: Task }): JSX.Element | null {
   const text = task.errorSummary ?? task.error ?? task.lastError;
   const error = text === undefined ? undefined : errorText(text);
+  if (task.state === "WAITING") return <span data-tip={waitingText(task.waiting)}>{waitingText(task.waiting)}</span>;
   if (task.state === "LEASED") {
     const { progress, progressText = "" } = task;
     return (

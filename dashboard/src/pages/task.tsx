@@ -2,22 +2,22 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { refusalOf } from "../access";
 import { attemptsOf, type Attempt, periodOfError } from "../attempts";
-import { backoffText, clock, duration, exact, plural, timeText } from "../format";
-import { type Answer, problemOf, read, readPages, request, urlOf } from "../http";
+import { backoffText, clock, duration, exact, plural, referenceIn, timeText } from "../format";
+import { type Answer, problemOf, read, readPages, urlOf } from "../http";
 import { memberText } from "../json";
-import { type Period, actorText, errorText, periodsOf, wordsOf } from "../life";
+import { type Period, actorText, errorText, periodsOf, waitingText, wordsOf } from "../life";
 import { now, subscribe } from "../live";
 import { zone } from "../preferences";
 import { isPresent, processesOf } from "../processes";
-import { to } from "../router";
+import { go, to } from "../router";
 import { useResource } from "../resource";
 import { optionFlags, optionsOf } from "../task-options";
 import type { Artifact, History, HistoryEntry, Queue, Task, TaskAndResult, TaskLogs, Workers } from "../types";
 import {
   Button,
   Command,
+  CommandPanel,
   Fact,
   Facts,
   Failed,
@@ -31,16 +31,13 @@ import {
   tenantFlags,
   quoted,
 } from "../ui/basics";
-import { ActionDialog, Field, openDialog } from "../ui/dialog";
 import { Icon, type IconName } from "../ui/icons";
 import { JsonText } from "../ui/json";
-import { notify } from "../ui/notices";
-import { cloneTask, editTask } from "./queue-actions";
+import { Actions } from "./task-actions";
 import { Artifacts } from "./task-artifacts";
 import { Attempts } from "./task-attempts";
 import { TaskBatch } from "./task-batch";
 import { ErrorPanel, ErrorQuote, SameError } from "./task-error";
-import { retry } from "./task-selection";
 
 interface Loaded {
   task: Task;
@@ -58,13 +55,13 @@ interface Result {
 }
 
 const HISTORY_PAGE = 500;
-/** The stream announces changes of the state, but neither log lines nor progress. */
+/** The stream announces changes of the state, but neither log lines, progress, nor the start of a waiting task. */
 const RUNNING_EVERY_MS = 2000;
 
 async function load(id: string, signal: AbortSignal): Promise<Loaded> {
-  const path = `v1/codeq/tasks/${encodeURIComponent(id)}`;
-  const answer = await read<Task>(path, {}, signal);
+  const answer = await read<Task>(`v1/codeq/tasks/${encodeURIComponent(id)}`, {}, signal);
   const task = answer.value;
+  const path = `v1/codeq/tasks/${task.id}`;
   const isShown = task.redacted !== true;
   const hasResult = task.state === "COMPLETED" || task.resultKey !== undefined;
   const [result, logs] = await Promise.all([
@@ -72,7 +69,8 @@ async function load(id: string, signal: AbortSignal): Promise<Loaded> {
     isShown && task.hasLogs === true ? read<TaskLogs>(`${path}/logs`, {}, signal) : undefined,
   ]);
   // Read last, the history has the attempt of every log.
-  const history = await readPages<History>(`${path}/history`, { limit: HISTORY_PAGE }, signal);
+  const history =
+    task.state === "WAITING" ? [] : await readPages<History>(`${path}/history`, { limit: HISTORY_PAGE }, signal);
   return {
     task,
     payload: isShown ? memberText(answer.text, "payload") : undefined,
@@ -97,11 +95,24 @@ async function resultOf(path: string, signal: AbortSignal): Promise<Result | und
 
 export function TaskDetail({ id }: { id: string }): JSX.Element {
   const [isRunning, setRunning] = useState(false);
-  const found = useResource(id, (signal) => load(id, signal), isRunning ? RUNNING_EVERY_MS : undefined);
+  const batchId = referenceIn(id)?.batchId;
+  const isReference = batchId !== undefined;
+  const found = useResource(id, (signal) => load(id, signal), isRunning || isReference ? RUNNING_EVERY_MS : undefined);
   const state = found.value?.task.state;
   useEffect(() => setRunning(state === "LEASED"), [state]);
   const { reload } = found;
-  useEffect(() => subscribe("task", reload, { task: id }), [id, reload]);
+  useEffect(() => (isReference ? undefined : subscribe("task", reload, { task: id })), [id, isReference, reload]);
+  const startedAs = isReference && state !== "WAITING" ? found.value?.task.id : undefined;
+  useEffect(() => {
+    if (startedAs !== undefined) go(to(["tasks", startedAs]), "replace");
+  }, [startedAs]);
+  if (isReference && found.problem?.code === "task_not_found") {
+    return (
+      <Missing what="task" id={id}>
+        It may have been skipped or cancelled before its start. See <a href={to(["batches", batchId])}>its batch</a>.
+      </Missing>
+    );
+  }
   if (found.value === undefined) {
     if (found.problem?.code === "task_not_found") {
       return (
@@ -182,7 +193,7 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
               <Details task={task} history={history} />
             </div>
           </Panel>
-          <Events entries={history} id={task.id} />
+          {state !== "WAITING" && <Events entries={history} id={task.id} />}
         </div>
       </div>
     </>
@@ -199,6 +210,8 @@ function Story({ task, last }: { task: Task; last: Attempt | undefined }): JSX.E
     </>
   );
   switch (task.state) {
+    case "WAITING":
+      return <>Waits {waitingText(task.waiting)}. It gets an id when it enters its queue.</>;
     case "READY":
       return (
         <>
@@ -250,7 +263,7 @@ function Story({ task, last }: { task: Task; last: Attempt | undefined }): JSX.E
         <>
           Its worker ended it without a retry <Time at={task.finishedAt} reachable />
           {where}
-          <ErrorQuote message={task.error} />. Redrive it to run it again.
+          <ErrorQuote message={task.error} />. Redrive it to run it again. <SameError task={task} />
         </>
       );
     case "DEAD":
@@ -305,99 +318,6 @@ function Wait({ command }: { command: string }): JSX.Element | null {
   );
 }
 
-function Actions({
-  task,
-  payload,
-  reload,
-}: {
-  task: Task;
-  payload: string | undefined;
-  reload: () => void;
-}): JSX.Element {
-  const hasEnded = ["COMPLETED", "FAILED", "DEAD", "CANCELLED"].includes(task.state);
-  const isWaiting = task.state === "DELAYED";
-  const run = async (): Promise<void> => {
-    try {
-      await retry(task);
-      notify("The task will run again");
-    } catch (error) {
-      notify(problemOf(error).detail, "bad");
-    }
-    reload();
-  };
-  const whyNot = {
-    READY: "It is ready already",
-    LEASED: "A worker has it",
-    COMPLETED: "It has completed. Clone it to run it again",
-  }[task.state as string];
-  return (
-    <>
-      <Button icon="retry" needs={isWaiting ? "produce" : "operate"} why={whyNot} onClick={run}>
-        {hasEnded ? "Redrive" : "Run now"}
-      </Button>
-      <Button
-        icon="edit"
-        needs="produce"
-        why={
-          refusalOf("viewPayloads") ??
-          (["READY", "DELAYED", "DEAD"].includes(task.state)
-            ? undefined
-            : "Only waiting tasks and dead letters can be changed")
-        }
-        onClick={() => editTask(task, payload ?? "", reload)}
-      >
-        Edit
-      </Button>
-      <Button
-        icon="cancelled"
-        needs="produce"
-        why={hasEnded ? "It has ended" : undefined}
-        onClick={() => openDialog(() => <Cancel task={task} reload={reload} />)}
-      >
-        Cancel
-      </Button>
-      <Button
-        icon="copy"
-        needs="produce"
-        why={refusalOf("viewPayloads")}
-        onClick={() => cloneTask(task, payload ?? "")}
-      >
-        Clone
-      </Button>
-    </>
-  );
-}
-
-function Cancel({ task, reload }: { task: Task; reload: () => void }): JSX.Element {
-  const [reason, setReason] = useState("");
-  const [force, setForce] = useState(false);
-  return (
-    <ActionDialog
-      title="Cancel this task"
-      action="Cancel the task"
-      isDangerous
-      command={`codeq task cancel ${task.id}${reason === "" ? "" : ` --reason ${quoted(reason)}`}${force ? " --force" : ""}${tenantFlags()}`}
-      act={async () => {
-        const { value } = await request<Task>("POST", `v1/codeq/tasks/${task.id}/cancel`, {
-          body: { reason: reason === "" ? undefined : reason, force },
-        });
-        reload();
-        return value.state === "CANCELLED"
-          ? "The task is cancelled"
-          : "The worker learns of it with its next sign of life";
-      }}
-    >
-      <Field label="Reason" value={reason} onInput={setReason} placeholder="Stored with the task" />
-      {task.state === "LEASED" && (
-        <label class="check">
-          <input type="checkbox" checked={force} onChange={(event) => setForce(event.currentTarget.checked)} />
-          End the lease of {task.instance ?? task.workerId} at once
-        </label>
-      )}
-    </ActionDialog>
-  );
-}
-
 /** The periods as a strip. Widths grow with the logarithm of the time, so that 20 ms stay visible beside an hour. */
 function Life({ periods }: { periods: readonly Period[] }): JSX.Element | null {
   const lasting = periods.filter((period) => ["DELAYED", "READY", "LEASED"].includes(period.state));
@@ -420,7 +340,7 @@ function Life({ periods }: { periods: readonly Period[] }): JSX.Element | null {
           period.state === "LEASED"
             ? `Attempt ${period.attempt ?? ""}`
             : period.state === "READY"
-              ? "Waiting"
+              ? "Ready"
               : "Delayed";
         return (
           <li
@@ -441,7 +361,7 @@ function Details({ task, history }: { task: Task; history: readonly HistoryEntry
   const shard = history.find((entry) => entry.position !== undefined)?.position?.split(":")[0];
   return (
     <Facts>
-      <Fact name="Task id">
+      <Fact name={task.state === "WAITING" ? "Reference" : "Task id"}>
         <code class="long">{task.id}</code>
         <span class="small">
           <Button kind="quiet" icon="copy" label="Copy the id" onClick={() => copy(task.id)} />
@@ -449,7 +369,8 @@ function Details({ task, history }: { task: Task; history: readonly HistoryEntry
       </Fact>
       <Fact name="Priority">{task.priority ?? 0}</Fact>
       <Fact name="Attempts">
-        {task.attempts ?? 0} of {task.maxAttempts}
+        {task.attempts ?? 0}
+        {task.maxAttempts > 0 && ` of ${task.maxAttempts}`}
       </Fact>
       <Fact name="Created">
         <Time at={task.createdAt} reachable />
@@ -583,25 +504,27 @@ function Events({ entries, id }: { entries: readonly HistoryEntry[]; id: string 
 
 function Commands({ task, payload }: { task: Task; payload: string | undefined }): JSX.Element {
   const priority = (task.priority ?? 0) === 0 ? "" : ` --priority ${task.priority ?? 0}`;
-  const flags = `${priority} --max-attempts ${task.maxAttempts}${optionFlags(optionsOf(task))}`;
+  const attempts = task.maxAttempts === 0 ? "" : ` --max-attempts ${task.maxAttempts}`;
+  const flags = `${priority}${attempts}${optionFlags(optionsOf(task))}`;
   return (
-    <Panel title="As a command">
-      <div class="body stack">
-        <Command label="Show this task with codeq" text={`codeq task history ${task.id}${tenantFlags()}`} />
-        {task.hasLogs === true && payload !== undefined && (
-          <Command label="Show its logs with codeq" text={`codeq task logs ${task.id}${tenantFlags()}`} />
-        )}
+    <CommandPanel>
+      <Command
+        label="Show this task with codeq"
+        text={`codeq task ${task.state === "WAITING" ? "get" : "history"} ${task.id}${tenantFlags()}`}
+      />
+      {task.hasLogs === true && payload !== undefined && (
+        <Command label="Show its logs with codeq" text={`codeq task logs ${task.id}${tenantFlags()}`} />
+      )}
+      <Command
+        label="Show this task with curl"
+        text={`curl -H "authorization: Bearer $CODEQ_TOKEN" ${quoted(urlOf(`v1/codeq/tasks/${task.id}`))}`}
+      />
+      {payload !== undefined && (
         <Command
-          label="Show this task with curl"
-          text={`curl -H "authorization: Bearer $CODEQ_TOKEN" ${quoted(urlOf(`v1/codeq/tasks/${task.id}`))}`}
+          label="Create such a task"
+          text={`codeq task create ${quoted(task.command)} ${quoted(payload)}${flags}${tenantFlags()}`}
         />
-        {payload !== undefined && (
-          <Command
-            label="Create such a task"
-            text={`codeq task create ${quoted(task.command)} ${quoted(payload)}${flags}${tenantFlags()}`}
-          />
-        )}
-      </div>
-    </Panel>
+      )}
+    </CommandPanel>
   );
 }

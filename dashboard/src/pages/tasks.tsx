@@ -4,6 +4,7 @@ import { useEffect } from "preact/hooks";
 
 import { isAllTenants, samplesFit, tenantsQuery } from "../access";
 import { FILTERS, RETRYING, chosenIn, conditionsOf } from "../filters";
+import { referenceIn } from "../format";
 import { read } from "../http";
 import { useResource } from "../resource";
 import { go, place, setQuery, to } from "../router";
@@ -15,11 +16,13 @@ import { FilterBar } from "./filter-bar";
 import { createTask } from "./queue-actions";
 import { TaskDetail } from "./task";
 import { NewerTasks, TaskResults, useTasks } from "./task-results";
+import { NeedsTenant } from "./tenants";
 
 export function Tasks({ rest }: { rest: readonly string[] }): JSX.Element {
   const [id] = rest;
   if (id === undefined) return <TaskList />;
-  return isAllTenants() ? <TaskOfAnyTenant id={id} /> : <TaskDetail id={id} />;
+  if (!isAllTenants()) return <TaskDetail id={id} />;
+  return referenceIn(id) === undefined ? <TaskOfAnyTenant id={id} /> : <NeedsTenant title="Task" />;
 }
 
 /** Finds the tenant of a task, and opens the task there. */
@@ -48,6 +51,7 @@ const STATES: readonly { state: string; text: string; column?: string }[] = [
   { state: "LEASED", text: "Leased", column: "leased" },
   { state: "DELAYED", text: "Delayed", column: "delayed" },
   { state: RETRYING, text: "Retrying", column: "retrying" },
+  { state: "WAITING", text: "Waiting" },
   { state: "COMPLETED", text: "Completed" },
   { state: "FAILED", text: "Failed" },
   { state: "DEAD", text: "Dead", column: "deadLetters" },

@@ -16,6 +16,7 @@ import { notify } from "./notices";
 
 /** How the states of a task look. `RETRYING` is a delayed task after an attempt, as the server counts them. */
 const STATES: Record<State | "RETRYING", { word: string; icon: IconName }> = {
+  WAITING: { word: "Waiting", icon: "pause" },
   DELAYED: { word: "Delayed", icon: "clock" },
   RETRYING: { word: "Retrying", icon: "retry" },
   READY: { word: "Ready", icon: "ready" },
@@ -182,6 +183,16 @@ export function Command({ text, label }: { text: string; label?: string }): JSX.
       </code>
       <Button kind="quiet" icon="copy" label="Copy" onClick={() => copy(text)} />
     </div>
+  );
+}
+
+/** The commands of a page, folded. */
+export function CommandPanel({ children }: { children: ComponentChildren }): JSX.Element {
+  return (
+    <details class="panel">
+      <summary>As a command</summary>
+      <div class="body stack">{children}</div>
+    </details>
   );
 }
 

@@ -5,11 +5,11 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { plural } from "../format";
+import { count, limitText, plural } from "../format";
 import { type Problem, problemOf, read, request } from "../http";
 import type { Operation } from "../types";
 import { Button, Command, Failed, tenantFlags, quoted } from "./basics";
-import { Confirm, Dialog, Field, closeDialog, openDialog } from "./dialog";
+import { ClearSteps, Confirm, Dialog, Field, closeDialog, openDialog } from "./dialog";
 import { Icon } from "./icons";
 import { notify } from "./notices";
 
@@ -26,6 +26,7 @@ export interface Bulk {
   confirm?: string;
   hasReason?: boolean;
   hasAttempts?: boolean;
+  hasSavedState?: boolean;
 }
 
 const RATE = 100;
@@ -79,6 +80,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
   const [rate, setRate] = useState(String(RATE));
   const [reason, setReason] = useState("");
   const [keeps, setKeeps] = useState(false);
+  const [clears, setClears] = useState(false);
 
   const send = async (more: object): Promise<string> => {
     const answer = await request<Operation>("POST", bulk.path, { body: { ...bulk.body, ...more } });
@@ -101,6 +103,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
           ...(bulk.confirm === undefined ? {} : { confirm: bulk.confirm }),
           ...(bulk.hasReason === true && reason !== "" ? { reason } : {}),
           ...(bulk.hasAttempts === true && keeps ? { attempts: "keep" } : {}),
+          ...(clears ? { savedState: "clear" } : {}),
         }),
       );
     } catch (error) {
@@ -132,16 +135,18 @@ function BulkDialog(bulk: Bulk): JSX.Element {
   }
 
   const total = counted.operation?.state === "SUCCEEDED" ? counted.operation.changed : undefined;
+  const barred = counted.operation?.skipped ?? 0;
   const isConfirmed = bulk.confirm === undefined || typed === bulk.confirm;
   const why =
     total === undefined
       ? "Counting the tasks first"
       : total === 0
-        ? "No task matches"
+        ? "There is no task to change"
         : isConfirmed
           ? undefined
           : `Type ${bulk.confirm ?? ""} first`;
-  const flags = `${reason === "" ? "" : ` --reason ${quoted(reason)}`}${keeps ? " --attempts keep" : ""}`;
+  const flags = `${reason === "" ? "" : ` --reason ${quoted(reason)}`}${keeps ? " --attempts keep" : ""}${clears ? " --saved-state clear" : ""}`;
+  const inBatches = counted.operation?.inBatches;
   const submit = (event: Event): void => {
     event.preventDefault();
     if (why === undefined) setCountdown(WAIT_S);
@@ -154,10 +159,17 @@ function BulkDialog(bulk: Bulk): JSX.Element {
             problem === undefined && `Counting… ${plural(counted.operation?.processed ?? 0, "task")} so far`
           ) : (
             <>
-              <b>{plural(total, "task")}</b> {total === 1 ? "matches" : "match"}.
+              <b>{plural(total + barred, "task")}</b> {total + barred === 1 ? "matches" : "match"}.
             </>
           )}
         </p>
+        {counted.operation !== undefined && <Obstacles operation={counted.operation} />}
+        {bulk.confirm !== undefined && inBatches !== undefined && (
+          <p class="notice warn">
+            {plural(inBatches, "task belongs to a batch", "tasks belong to batches")}. A batch cannot succeed until you
+            skip its deleted tasks.
+          </p>
+        )}
         <div class="pair">
           <Field label="Tasks per second" type="number" min={1} max={500} value={rate} onInput={setRate} required />
           {bulk.hasReason === true && (
@@ -170,6 +182,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
             Keep the number of attempts, and allow one more
           </label>
         )}
+        {bulk.hasSavedState === true && <ClearSteps clears={clears} onChange={setClears} />}
         {bulk.confirm !== undefined && <Confirm word={bulk.confirm} typed={typed} onType={setTyped} />}
         {problem !== undefined && <Failed problem={problem} />}
         {counted.problem !== undefined && <Failed problem={counted.problem} />}
@@ -209,7 +222,7 @@ export function Progress({ operation, done }: { operation: Operation; done: stri
       <p role="status">
         <Icon name={state === "SUCCEEDED" ? "completed" : state === "RUNNING" ? "leased" : "warning"} />
         <b>{words}:</b> {plural(changed, "task")} {done}
-        {skipped > 0 && `, ${skipped.toLocaleString("en")} skipped because they changed meanwhile`}
+        {skipped > 0 && `, ${count(skipped)} skipped`}
         {operation.error !== undefined && `. ${operation.error}`}
       </p>
       <progress
@@ -217,7 +230,40 @@ export function Progress({ operation, done }: { operation: Operation; done: stri
         value={state === "SUCCEEDED" ? Math.max(total, 1) : processed}
         aria-label="Progress"
       />
+      <Obstacles operation={operation} />
     </div>
+  );
+}
+
+const SKIP_REASONS: Record<string, string> = {
+  stateChanged: "the task has changed meanwhile",
+  uniqueKey: "another task holds the unique key",
+  batch: "the batch is cancelled, or has skipped or replaced the task",
+  payloadTooLarge: "the payload is too large for the queue",
+  tooManyQueues: "the deleted queue cannot be created again",
+};
+
+/** Why an operation skips tasks, and what it waits for. */
+export function Obstacles({
+  operation: { skippedBy = {}, heldBy = [], dryRun },
+}: {
+  operation: Operation;
+}): JSX.Element {
+  const lines = [
+    ...Object.entries(skippedBy).map(
+      ([reason, tasks]) =>
+        `${count(tasks)} ${dryRun ? "will be skipped" : "skipped"}: ${SKIP_REASONS[reason] ?? reason}.`,
+    ),
+    ...heldBy.map(({ command, limit }) => `Waits for room in ${command}: ${limitText(limit)}.`),
+  ];
+  return (
+    <>
+      {lines.map((line) => (
+        <p key={line} class="tone-retrying long">
+          {line}
+        </p>
+      ))}
+    </>
   );
 }
 

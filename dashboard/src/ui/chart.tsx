@@ -28,6 +28,8 @@ interface ChartProps {
   to: number;
   lines: readonly Line[];
   format: (value: number | null | undefined) => string;
+  /** For the axis, if `format` is too long for it. */
+  formatMark?: (value: number) => string;
   /** For values from milliseconds to hours. */
   isLogarithmic?: boolean;
 }
@@ -106,7 +108,7 @@ export function Chart(props: ChartProps): JSX.Element {
                   filter: (_: uPlot, splits: number[]) => splits,
                 }
               : {}),
-            values: (_, splits) => splits.map((value) => latest.current.format(value)),
+            values: (_, splits) => splits.map((value) => (latest.current.formatMark ?? latest.current.format)(value)),
           },
         ],
         series: [
@@ -258,7 +260,7 @@ function Legend(props: ChartProps & { cursor: Cursor }): JSX.Element {
           {line.name} <b>{format(line.values[shown])}</b>
         </li>
       ))}
-      <li class="when">{time !== undefined && at.value !== undefined ? timeText(props, time) : "latest"}</li>
+      <li class="when">{time !== undefined && at.value !== undefined && timeText(props, time)}</li>
     </ul>
   );
 }

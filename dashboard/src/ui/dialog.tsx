@@ -194,3 +194,19 @@ export function Field(props: FieldProps): JSX.Element {
     </label>
   );
 }
+
+/** The choice that an edit or a redrive has for the saved state. */
+export function ClearSteps({
+  clears,
+  onChange,
+}: {
+  clears: boolean;
+  onChange: (clears: boolean) => void;
+}): JSX.Element {
+  return (
+    <label class="check">
+      <input type="checkbox" checked={clears} onChange={(event) => onChange(event.currentTarget.checked)} />
+      Clear the saved steps, so that they run again
+    </label>
+  );
+}

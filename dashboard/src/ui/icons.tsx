@@ -31,6 +31,8 @@ const PATHS = {
   up: "M8 13V3.5M4 7.2L8 3.2l4 4",
   downward: "M8 3v9.5M4 8.8l4 4 4-4",
   more: "M3.5 8h.01M8 8h.01M12.5 8h.01",
+  minus: "M3 8h10",
+  skip: "M4 3.5 10 8l-6 4.5zM12.5 3.5v9",
   plus: "M8 3v10M3 8h10",
   edit: "M3 13l.7-3 7-7 2.3 2.3-7 7zM9.3 4.4l2.3 2.3",
   trash: "M2.5 4.5h11M6 4.5v-2h4v2M4 4.5l.7 9h6.6l.7-9M6.7 7v4M9.3 7v4",
