@@ -3,6 +3,7 @@
 //! Each bug is a patch in `tools/sim/bugs/`, named after what it breaks. The command applies it to a copy of the
 //! repository and builds that copy incrementally.
 
+use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,6 +31,9 @@ pub(crate) struct PlantedArgs {
 /// Folder of the patches.
 pub(crate) const BUGS: &str = "tools/sim/bugs";
 
+/// The first words of a patch that only the operations of version 0.5 reach.
+const NEEDS_UPGRADE: &str = "After the upgrade";
+
 /// First seed of each search.
 const FROM: u64 = 100;
 
@@ -47,18 +51,26 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
     let chosen = choose(&args.only)?;
     let copy = Worktree::new()?;
     println!("| bug | seeds | found by |\n|---|---|---|");
-    let mut searches = Vec::new();
+    let mut missed = Vec::new();
+    // The number of seeds that the searches have needed, by the simulator's option `upgrade_ms`.
+    let mut needed: BTreeMap<u64, u64> = BTreeMap::new();
     for patch in &chosen {
-        let found = first_red(&copy.build(patch, if args.unoptimised { "dev" } else { "checked" })?, args.seeds)?;
-        let (seeds, id) = found.clone().unwrap_or((args.seeds, "nothing".into()));
+        let upgrade_ms = u64::from(std::fs::read_to_string(patch)?.starts_with(NEEDS_UPGRADE));
+        let built = copy.build(patch, if args.unoptimised { "dev" } else { "checked" })?;
+        let found = first_red(&built, args.seeds, upgrade_ms)?;
+        let most = needed.entry(upgrade_ms).or_insert(1);
+        match &found {
+            Some((seeds, _)) => *most = (*most).max(*seeds),
+            None => missed.push(name(patch)),
+        }
+        let (seeds, id) = found.unwrap_or((args.seeds, "nothing".into()));
         println!("| {} | {seeds} | {id} |", name(patch));
-        searches.push((name(patch), found));
     }
-    let most = searches.iter().flat_map(|(_, found)| found).map(|(seeds, _)| *seeds).max().unwrap_or(1);
-    let red = first_red(&sim::build()?, most)?;
-    ensure!(red.is_none(), "red without any bug: {red:?}");
-    println!("{most} seeds without a bug are green");
-    let missed: Vec<String> = searches.into_iter().filter(|(_, found)| found.is_none()).map(|(name, _)| name).collect();
+    for (upgrade_ms, most) in needed {
+        let red = first_red(&sim::build()?, most, upgrade_ms)?;
+        ensure!(red.is_none(), "red without any bug, with upgrade_ms={upgrade_ms}: {red:?}");
+        println!("{most} seeds without a bug are green, with upgrade_ms={upgrade_ms}");
+    }
     ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     Ok(())
 }
@@ -81,13 +93,13 @@ fn name(patch: &Path) -> String {
 }
 
 /// Returns the number of seeds until one fails, and the id of the violated property. A seed that hangs violates `hang`.
-fn first_red(sim: &Path, seeds: u64) -> Result<Option<(u64, String)>> {
+fn first_red(sim: &Path, seeds: u64, upgrade_ms: u64) -> Result<Option<(u64, String)>> {
     for done in (0..seeds).step_by(SEEDS_PER_PROCESS as usize) {
         let count = SEEDS_PER_PROCESS.min(seeds - done);
         let mut command = Command::new("bash");
         command.args(["-c", &format!("ulimit -S -c 0 -t {PROCESSOR_SECONDS_MAX}; exec \"$0\" \"$@\"")]).arg(sim);
         // Pressure refuses requests, so these seeds would take longer to reach a bug.
-        command.args(["--set", "pressure=0"]);
+        command.args(["--set", "pressure=0", "--set", &format!("upgrade_ms={upgrade_ms}")]);
         let ended = command.args(["--seed", &(FROM + done).to_string(), "--seeds", &count.to_string()]).output()?;
         let printed = String::from_utf8_lossy(&ended.stdout);
         let red = printed.lines().find_map(|line| {

@@ -24,8 +24,8 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use queue::batches::record::Found;
 use queue::batches::{
-    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, Counts, DependsOn, IfFailed, NewPart, Parent, PartView,
-    Report, When, batch_text, new_id,
+    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, Counts, DependsOn, IfFailed, NewPart, Parent,
+    PartView, Report, When, batch_text, new_id,
 };
 use queue::bulk::steps::{Page, Plan};
 use queue::bulk::{BulkId, BulkKind, BulkState};

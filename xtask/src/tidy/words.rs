@@ -73,6 +73,7 @@ const FILES: Ban = Ban {
         ("crates/cli/*/codeq_profile.rs", "commands read and write codeQ's profiles"),
         ("crates/cli/*/compat/", "codeQ's commands read certificates and the body of a login from files"),
         ("crates/cli/*/dev_cluster.rs", "codeq dev announces the addresses of its nodes to other commands"),
+        ("crates/cli/*/input.rs", "the definition of a batch can be in a file"),
         ("crates/cli/*/moving/", "tasks are exported to a file, and imported from it"),
         ("crates/cli/*/used_steps.rs", "the steps of an attempt are processes, which share their names in files"),
         ("crates/cli/*/shell.rs", "manual pages are written to a folder of the user's choice"),

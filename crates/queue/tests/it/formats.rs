@@ -264,7 +264,7 @@ fn operations() {
     let mut completion = Vec::new();
     codec::encode(&lease(Credential::Token(token)).end(End::complete(b"{}", "")), &mut completion);
     completion.insert(0, completion.len() as u8);
-    let operations = [
+    let operations = vec![
         Op::Create(mail()),
         Op::Create(Create {
             schedule: ReadyAt::After(Millis(1_500)),

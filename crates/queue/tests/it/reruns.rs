@@ -1,7 +1,7 @@
 //! The rules of batches since version 0.5: what runs again, and what a batch keeps.
 
+use base::ShardId;
 use base::machine::StateMachine;
-use base::{Millis, ShardId};
 use queue::admission::Occupant;
 use queue::batches::IfFailed::{Cancel, Run, Wait};
 use queue::batches::record::Found;

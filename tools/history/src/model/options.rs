@@ -1,7 +1,9 @@
 //! The rare properties of tasks: expiry, retries of their own, and keys that are bound until the task has ended.
 
 use super::state::{Binding, Model, Queue, Stage};
-use crate::record::{Create, Digest, IdempotencyMode, Name, OptionValues, Options, Policy, ReadyAt, Redrive, Rejection};
+use crate::record::{
+    Create, Digest, IdempotencyMode, Name, OptionValues, Options, Policy, ReadyAt, Redrive, Rejection,
+};
 
 /// What the task of a bound idempotency key means for a creation.
 pub(super) enum KeyMatch {
