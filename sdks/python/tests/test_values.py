@@ -138,7 +138,7 @@ def test_bytes_can_be_a_list_of_numbers() -> None:
         assert echo(app, bytes).call([255, 0]) == b"\xff\0"
 
 
-def test_steps_follow_return_hints_that_fit(caplog: pytest.LogCaptureFixture) -> None:
+def test_only_typed_steps_follow_return_hints_that_fit(caplog: pytest.LogCaptureFixture) -> None:
     app = Codeq()
 
     async def fetch(user: int) -> Aliased:
@@ -150,9 +150,10 @@ def test_steps_follow_return_hints_that_fit(caplog: pytest.LogCaptureFixture) ->
     @app.task()
     async def steps() -> None:
         job = current_job()
-        assert await job.astep("model", partial(fetch, 7)) == Aliased(user_id=7)
-        assert await job.astep("no hint", lambda: fetch(7)) == {"userId": 7}
-        assert job.step("wrong", wrong) == "7"
+        assert await job.astep("plain", partial(fetch, 7)) == {"userId": 7}
+        assert await job.astep("model", partial(fetch, 7), typed=True) == Aliased(user_id=7)
+        assert await job.astep("no hint", lambda: fetch(7), typed=True) == {"userId": 7}
+        assert job.step("wrong", wrong, typed=True) == "7"
 
     with app.testing():
         steps.call()

@@ -94,7 +94,7 @@ def test_a_retry_neither_adds_children_again_nor_repeats_a_step(app: Codeq, fini
         assert (child.name, child.labels, child.parent_id) == ("child", {"depth": "1"}, job.task.batch_id)
         assert job.saved("child", child.id) == child.id
         job.save("child", child.id)
-        assert job.step("charge", charge) == (7, date(2030, 1, 31))
+        assert job.step("charge", charge) == [7, "2030-01-31"]
         job.saved("charge").clear()
         assert job.saved("charge") == [7, "2030-01-31"]
         assert job.step("nothing", lambda: runs.update(["nothing"])) is None

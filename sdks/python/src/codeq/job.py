@@ -191,23 +191,23 @@ class Job:
         """Like `save`, for handlers with `async def`."""
         await self.app._transport.adrive(self._save(name, value))
 
-    def step(self, name: str, function: Callable[[], object]) -> Any:
+    def step(self, name: str, function: Callable[[], object], *, typed: bool = False) -> Any:
         """Calls `function` and saves its value under `name`, unless an earlier attempt has done so.
 
-        Returns the saved value in both cases: as the return hint of `function` says, or else as JSON.
+        Returns the saved JSON value in both cases. `typed` converts it as the return hint of `function` says.
         The function runs again if the attempt ends before the value is saved.
         Raises like `save`, and `ValueError` if this attempt has already begun a step with this name.
         """
         if self._begin_step(name):
             self.save(name, function())
-        return load_returned(function, self.saved(name))
+        return load_returned(function, self.saved(name)) if typed else self.saved(name)
 
-    async def astep(self, name: str, function: Callable[[], object]) -> Any:
+    async def astep(self, name: str, function: Callable[[], object], *, typed: bool = False) -> Any:
         """Like `step`, for handlers with `async def`. It awaits what `function` returns, if that is awaitable."""
         if self._begin_step(name):
             value = function()
             await self.asave(name, await value if inspect.isawaitable(value) else value)
-        return load_returned(function, self.saved(name))
+        return load_returned(function, self.saved(name)) if typed else self.saved(name)
 
     def _begin_step(self, name: str) -> bool:
         """Returns whether the function of the step must run."""
