@@ -18,7 +18,7 @@ import { type Draft, draft, type NewTask, taskFields, withPayload } from "./crea
 import { Creator } from "./creator.js";
 import type { Endpoint } from "./endpoint.js";
 import { CodeqError, CreateManyError } from "./errors.js";
-import type { Handler, Handlers, PayloadFor, PayloadOf, ResultOf } from "./handlers.js";
+import type { Handler, Handlers, PassedPayload, PayloadFor, ResultOf } from "./handlers.js";
 import { HttpEndpoint } from "./http/server.js";
 import type { Tls } from "./http/sockets.js";
 import { aroundCreate, type Middleware } from "./middleware.js";
@@ -152,14 +152,14 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   async createMany<Queue extends keyof H & string>(
     queue: Queue,
     payloads: readonly PayloadFor<H[Queue]>[],
-    options: (CreateOptions & { retryMs?: number }) | ((payload: PayloadOf<H[Queue]>, index: number) => CreateOptions) = {},
+    options: (CreateOptions & { retryMs?: number }) | ((payload: PassedPayload<H[Queue]>, index: number) => CreateOptions) = {},
   ): Promise<Task<ResultOf<H[Queue]>>[]> {
     const retryMs = typeof options === "function" ? undefined : options.retryMs;
     checkNumber("retryMs", retryMs, 0);
     const tasks = payloads.map((payload, place) => ({
       queue,
       payload,
-      options: { ...(typeof options === "function" ? options(payload as PayloadOf<H[Queue]>, place) : options) },
+      options: { ...(typeof options === "function" ? options(payload as PassedPayload<H[Queue]>, place) : options) },
     }));
     return aroundCreate(this.#middleware, tasks, () => this.#createAll(tasks, retryMs));
   }

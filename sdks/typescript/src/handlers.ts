@@ -86,11 +86,17 @@ export type Handler<Payload = any, Result = unknown> = (payload: Payload, job: J
 /** Handlers by queue. */
 export type Handlers = Record<string, Handler>;
 
-/** The payload that a handler accepts. */
-export type PayloadOf<H> = H extends (payload: infer Payload, job: Job) => unknown ? Payload : never;
+/** The payload that a handler declares. */
+type DeclaredPayload<H> = H extends (payload: infer Payload, job: Job) => unknown ? Payload : never;
 
 /** The payload that a producer can send to a handler. Its arrays can be read-only, because the handler gets a copy. */
-export type PayloadFor<H> = PayloadOf<H> | WithReadonlyLists<PayloadOf<H>>;
+export type PayloadOf<H> = WithReadonlyLists<DeclaredPayload<H>>;
+
+/** Like {@link PayloadOf}, but also accepts a payload whose type is a type parameter. */
+export type PayloadFor<H> = DeclaredPayload<H> | PayloadOf<H>;
+
+/** A payload that the client passes to a callback, which can declare it in either way. */
+export type PassedPayload<H> = DeclaredPayload<H> & PayloadOf<H>;
 
 type WithReadonlyLists<Value> = unknown extends Value
   ? Value

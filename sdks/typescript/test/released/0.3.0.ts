@@ -19,7 +19,6 @@ export function forward<H extends Handlers, Q extends keyof H & string>(
   return new Codeq<H>().create(queue, payload);
 }
 
-export const direct = (payload: PayloadOf<typeof sum>): ResultOf<typeof sum> => sum(payload);
 export const inferred: Parameters<typeof codeq.worker> = [{ sum }, { concurrency: 1 }];
 const options: WorkerOptions = { leaseMs: 1_000 };
 

@@ -7,6 +7,7 @@ const codeq = new Codeq<typeof handlers>();
 const frozen = { numbers: [1, 2] } as const;
 const tasks: BatchTask<typeof handlers>[] = [{ queue: "sum", payload: frozen }];
 
+export const stored: PayloadOf<typeof sum> = frozen;
 export const task: Task<{ at: string }> = await codeq.create("sum", frozen);
 export const reasons: Record<Interruption, number> = { lease_lost: 0, cancelled: 0, stopping: 0, timeout: 0 };
 export const inferred: Parameters<typeof codeq.worker>[1] = { queues: ["sum"] };
