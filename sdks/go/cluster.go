@@ -60,11 +60,22 @@ func (c *Client) choose(ctx context.Context, timeout time.Duration) (int, *Error
 	if len(links) == 1 || trusted != nil && trusted.place == first && time.Now().Before(trusted.until) {
 		return first, nil
 	}
-	place, err := race(ctx, len(links), func(ctx context.Context, turn int) (int, error) {
+	probing, stop := context.WithCancel(ctx)
+	defer stop()
+	// fallback is the first endpoint with a 5xx. A proxy may lack only the route of the probe.
+	var fallback atomic.Pointer[int]
+	place, err := race(probing, len(links), func(ctx context.Context, turn int) (int, error) {
 		place := (first + turn) % len(links)
-		return place, probe(ctx, links[place], timeout)
+		err := probe(ctx, links[place], timeout)
+		if errors.Is(err, errProbeStatus) && fallback.CompareAndSwap(nil, &place) {
+			timer := time.AfterFunc(time.Duration(len(links))*headStart, stop)
+			context.AfterFunc(probing, func() { timer.Stop() })
+		}
+		return place, err
 	}, func(int) {})
-	if failure := new(Error); errors.As(err, &failure) {
+	if last := fallback.Load(); err != nil && last != nil {
+		place = *last
+	} else if failure := new(Error); errors.As(err, &failure) {
 		return first, failure
 	}
 	c.cluster.preferred.Store(int32(place))
@@ -72,7 +83,9 @@ func (c *Client) choose(ctx context.Context, timeout time.Duration) (int, *Error
 	return place, nil
 }
 
-// probe returns an [*Error] unless the endpoint answers, with any status.
+var errProbeStatus = errors.New("the answer to the probe is a 5xx")
+
+// probe returns an [*Error] unless the endpoint answers, and errProbeStatus for a 5xx.
 func probe(ctx context.Context, link *link, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -90,6 +103,9 @@ func probe(ctx context.Context, link *link, timeout time.Duration) error {
 	defer response.Body.Close()
 	// The body is read only to keep the connection.
 	_, _ = io.CopyN(io.Discard, response.Body, answerBytes)
+	if response.StatusCode >= http.StatusInternalServerError {
+		return errProbeStatus
+	}
 	return nil
 }
 

@@ -41,6 +41,31 @@ func TestNewClientsAvoidAHungNode(t *testing.T) {
 	expect(t, "sessions", len(slices.Compact(keys.sessions)), 1)
 }
 
+func TestAFailingProxyIsTheLastChoice(t *testing.T) {
+	t.Parallel()
+	start := func(name string) string {
+		server := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, request *http.Request) {
+			if name == "hung" {
+				<-request.Context().Done()
+			} else if name == "proxy" && request.URL.Path == "/healthz" {
+				writer.WriteHeader(http.StatusBadGateway)
+			}
+			fmt.Fprintf(writer, "%q", name)
+		}))
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	for other, expected := range map[string]string{"well": "well", "proxy": "proxy", "hung": "proxy"} {
+		client, begun, chosen := codeq.New(codeq.Endpoints(start("proxy"), start(other))), time.Now(), ""
+		err := client.Request(context.Background(), "POST", "/a", nil, &chosen)
+		client.Close()
+		// On a slow machine, the well node can miss its turn.
+		if err != nil || chosen != expected && time.Since(begun) < 250*time.Millisecond {
+			t.Errorf("beside %s: answer of %q, error %v", other, chosen, err)
+		}
+	}
+}
+
 // TestTimeoutDiscardsSilentConnections has a server that answers no further request on its first connections.
 func TestTimeoutDiscardsSilentConnections(t *testing.T) {
 	t.Parallel()

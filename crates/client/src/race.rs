@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Time after which the next attempt starts.
-const HEAD_START: Duration = Duration::from_millis(250);
+pub(crate) const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Starts the attempts in order: each one after [`HEAD_START`], or at once after a failure. Earlier attempts continue.
 /// Returns the first success, or all failures.

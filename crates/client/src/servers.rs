@@ -1,16 +1,18 @@
 //! The servers of a client, the choice among them, and what a connection needs. HTTP calls and streams share them.
 
-use std::sync::Arc;
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
+use tokio::time::timeout;
 
 use crate::connection::Endpoint;
 use crate::credentials::Credentials;
-use crate::race::first_success;
+use crate::race::{HEAD_START, first_success};
 use crate::repeat::AttemptError;
 use crate::request::USER_AGENT_NAME;
 
@@ -53,8 +55,19 @@ impl Servers {
         if let Some(index) = first.filter(|index| !self.are_probed || self.endpoints[*index].is_trusted()) {
             return Ok(index);
         }
-        let probes: Vec<_> = self.candidates(skipped).map(|index| self.probe(index, longest)).collect();
-        let index = first_success(probes).await.map_err(|failures| AttemptError::of_probes(&failures))?;
+        // The first server with a 5xx. A proxy may lack only the route of the probe.
+        let fallback = OnceLock::<usize>::new();
+        let probes: Vec<_> = self.candidates(skipped).map(|index| self.probe(index, longest, &fallback)).collect();
+        let round = HEAD_START * probes.len() as u32;
+        let mut race = pin!(first_success(probes));
+        let index = loop {
+            let outcome = timeout(round, race.as_mut()).await;
+            match (outcome, fallback.get().copied()) {
+                (Ok(Ok(index)), _) | (_, Some(index)) => break index,
+                (Ok(Err(failures)), None) => return Err(AttemptError::of_probes(&failures)),
+                (Err(_), None) => {}
+            }
+        };
         self.preferred.store(index, Ordering::Relaxed);
         Ok(index)
     }
@@ -71,10 +84,18 @@ impl Servers {
         (preferred..self.endpoints.len()).chain(0..preferred).filter(move |index| !skipped.contains(index))
     }
 
-    /// Returns `index` if that server answers, with any status.
-    async fn probe(&self, index: usize, longest: Duration) -> Result<usize, AttemptError> {
+    /// Returns `index` if that server answers. A 5xx is a failure, and the first one sets `fallback`.
+    async fn probe(&self, index: usize, longest: Duration, fallback: &OnceLock<usize>) -> Result<usize, AttemptError> {
         let request = Request::get("/healthz").header(USER_AGENT, USER_AGENT_NAME).body(Bytes::new());
         let request = request.expect("the path and the header are valid");
-        self.endpoints[index].exchange(&request, self.connect_timeout.min(longest), longest).await.map(|_| index)
+        let endpoint = &self.endpoints[index];
+        let answer = endpoint.exchange(&request, self.connect_timeout.min(longest), longest).await?;
+        if answer.status < 500 {
+            return Ok(index);
+        }
+        // Simultaneous calls must not trust this answer.
+        endpoint.on_silence();
+        fallback.get_or_init(|| index);
+        Err(AttemptError::NotSent(format!("status {}", answer.status)))
     }
 }

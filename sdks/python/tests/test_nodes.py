@@ -18,7 +18,7 @@ from codeq.transport import Transport
 
 class Cluster(Transport):
     def __init__(self, **delays: float) -> None:
-        """Each node answers the attempts that allow for its delay."""
+        """Each node answers the attempts that allow for its delay. The node `p` answers probes with 502."""
         self.delays = delays
         self.seen: list[str] = []
 
@@ -37,7 +37,8 @@ class Cluster(Transport):
         node = attempt.url[-1]
         assert attempt.request.has_token == (attempt.request.path != "/healthz")
         self.seen.append(node if attempt.request.has_token else f"{node}?")
-        return Answer(200, b"") if self.delays[node] <= attempt.timeout else Missed("timed out", True, is_timeout=True)
+        status = 502 if self.seen[-1] == "p?" else 200
+        return Answer(status, b"") if self.delays[node] <= attempt.timeout else Missed("timed out", True, is_timeout=True)
 
     async def asend(self, attempt: Attempt) -> Answer | Missed:
         return self.send(attempt)
@@ -60,6 +61,12 @@ def test_a_slow_node_keeps_its_chance_and_a_silent_cluster_gets_no_request() -> 
     assert cluster.call(cluster.client()) == "a? b? a? b? b"
     with pytest.raises(Unavailable):
         Cluster(a=math.inf, b=math.inf).client().create("a", {})
+
+
+@pytest.mark.parametrize(("delay", "asked"), [(0, "p? b? b"), (math.inf, "p? b? p")])
+def test_a_failing_proxy_is_the_last_choice(delay: float, asked: str) -> None:
+    cluster = Cluster(p=0, b=delay)
+    assert cluster.call(cluster.client()) == asked
 
 
 def test_a_silent_address_delays_the_next_one_briefly() -> None:

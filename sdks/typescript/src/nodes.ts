@@ -69,12 +69,20 @@ export class Nodes {
     const probe = { method: "GET", path: "/healthz", timeoutMs: this.#timeoutMs, signal: over.signal };
     const open = new Set<number>();
     const misses = new Map<number, NotSent>();
-    let turn = this.place;
+    const first = this.place;
+    let turn = first;
+    // The first endpoint with a 5xx. A proxy may lack only the route of the probe.
+    let fallback: number | undefined;
     return new Promise((resolve) => {
       const end = (outcome: NotSent | "found"): void => {
         stagger.clear();
         over.abort();
         resolve(outcome);
+      };
+      const choose = (place: number): void => {
+        Atomics.store(this.#preferred, 0, place);
+        this.answered(place);
+        end("found");
       };
       const askNext = async (): Promise<void> => {
         const place = turn % count;
@@ -82,20 +90,24 @@ export class Nodes {
         stagger.set(STAGGER_MS);
         if (open.has(place)) return;
         open.add(place);
-        const miss = await this.#endpoints[place]!.exchange(probe).then(() => undefined, notSent);
+        const reply = await this.#endpoints[place]!.exchange(probe).then(({ status }) => status, notSent);
         open.delete(place);
         if (over.signal.aborted) return;
-        if (!miss) {
-          Atomics.store(this.#preferred, 0, place);
-          this.answered(place);
-          end("found");
+        if (typeof reply === "number" && reply >= 500) fallback ??= place;
+        if (typeof reply === "number" && reply < 500) {
+          choose(place);
         } else if (!misses.has(place)) {
+          const miss = typeof reply === "number" ? notSent(`status ${reply}`) : reply;
           misses.set(place, miss);
           if (misses.size < count) void askNext();
+          else if (fallback !== undefined) choose(fallback);
           else end([...misses.values()].find(({ isLasting }) => !isLasting) ?? miss);
         }
       };
-      const stagger = new Deadline(() => void askNext());
+      const stagger = new Deadline(() => {
+        if (fallback !== undefined && turn >= first + count) choose(fallback);
+        else void askNext();
+      });
       void askNext();
     });
   }

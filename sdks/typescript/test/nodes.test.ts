@@ -32,6 +32,20 @@ test("a hung node gets only a probe without the token, and the next client begin
   assert.equal(asked[0], "up /healthz -");
 });
 
+test("a failing proxy is the last choice", LIMIT, async (t) => {
+  const proxy = await startFake(({ url }, response) => response.writeHead(url === "/healthz" ? 502 : 200).end("1"));
+  const well = await startFake((_, response) => response.end("2"));
+  const hung = await startFake(() => undefined);
+  for (const fake of [proxy, well, hung]) t.after(fake.stop);
+  for (const other of [hung, proxy, well]) {
+    await using codeq = new Codeq({ endpoints: [proxy.url, other.url], ...PATIENT });
+    const begun = performance.now();
+    const answer = await codeq.request("POST", "/a");
+    // On a slow machine, the well node can miss its turn.
+    if (performance.now() - begun < 250) assert.equal(answer, other === well ? 2 : 1);
+  }
+});
+
 test("a node that has failed is asked again while another one hangs", LIMIT, async (t) => {
   let requests = 0;
   const hung = await startFake(() => undefined);

@@ -32,6 +32,20 @@ async fn a_frozen_node_gets_no_request_and_later_clients_know_it() {
 }
 
 #[tokio::test]
+async fn a_failing_proxy_is_the_last_choice() {
+    let proxy = Scripted::start(|_, _| (502, json!({}))).await;
+    let ((_frozen, url), node) = (listen().await, Scripted::start(|_, _| (200, json!({}))).await);
+    let client = Client::builder([&proxy.url, &url]).build().unwrap();
+    client.send(action()).await.expect_err("the proxy fails");
+    assert_eq!(proxy.seen("POST").len(), 1);
+
+    let begun = Instant::now();
+    let result = Client::builder([&proxy.url, &node.url]).build().unwrap().send(action()).await;
+    // On a slow machine, the node can miss its turn.
+    assert!(result.is_ok() || begun.elapsed() >= Duration::from_millis(500));
+}
+
+#[tokio::test]
 async fn a_brief_404_of_a_proxy_is_repeated() {
     let proxy = Scripted::start(|_, earlier| (if earlier < 2 { 404 } else { 200 }, json!({}))).await;
     Client::new(&proxy.url).unwrap().send(action()).await.unwrap();

@@ -250,13 +250,20 @@ class Calls:
         probe = Request("GET", "/healthz", is_urgent=request.is_urgent, is_withdrawn=request.is_withdrawn, has_token=False)
         end, wait = min(end, time.monotonic() + self.timeout * nodes.count), PROBE_WAIT
         while True:
-            misses = []
+            misses, fallbacks = [], []
             for place in itertools.chain(range(first, nodes.count), range(first)):
                 reply = yield from self._attempt(place, probe, min(wait, self.timeout, max(end - time.monotonic(), ANSWER_MIN)))
-                if isinstance(reply, Answer):
+                if isinstance(reply, Missed):
+                    misses.append(reply)
+                elif reply.status >= 500:
+                    self._trusted_until[place] = -math.inf
+                    fallbacks.append(place)
+                else:
                     nodes.preferred = place
                     return place
-                misses.append(reply)
+            if fallbacks:  # A proxy may lack only the route of the probe.
+                nodes.preferred = fallbacks[0]
+                return fallbacks[0]
             if time.monotonic() >= end or wait >= self.timeout or not any(each.is_timeout for each in misses):
                 return Missed("; ".join(each.why for each in misses), False, is_final=all(each.is_final for each in misses))
             wait *= 2

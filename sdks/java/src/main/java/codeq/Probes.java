@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /** Finds an endpoint that answers, so that a hung node does not use up the time of a call. */
 final class Probes {
@@ -61,11 +62,13 @@ final class Probes {
         int count = cluster.endpoints().size();
         var results = new LinkedBlockingQueue<Integer>();
         var threads = new ArrayList<Thread>();
+        // The first endpoint with a 5xx. A proxy may lack only the route of the probe.
+        var fallback = new AtomicInteger(FAILED);
         try {
             for (int failures = 0; failures < count; ) {
                 if (threads.size() < count) {
                     int place = (preferred + threads.size()) % count;
-                    var thread = Worker.daemon(() -> results.add(probe(place, longest)), "codeq-probe");
+                    var thread = Worker.daemon(() -> results.add(probe(place, longest, fallback)), "codeq-probe");
                     threads.add(thread);
                     thread.start();
                 }
@@ -76,9 +79,10 @@ final class Probes {
                 } else if (result == FAILED) {
                     failures++;
                 } else {
-                    cluster.preferred().set(result);
-                    answered(result);
-                    return result;
+                    return prefer(result);
+                }
+                if (fallback.get() != FAILED && (failures == count || result == null && threads.size() == count)) {
+                    return prefer(fallback.get());
                 }
                 if (System.nanoTime() - end >= 0) {
                     var text = "no server answers in time: " + String.join(", ", cluster.endpoints());
@@ -91,10 +95,20 @@ final class Probes {
         }
     }
 
-    private int probe(int place, long longest) {
+    private int prefer(int place) {
+        cluster.preferred().set(place);
+        answered(place);
+        return place;
+    }
+
+    private int probe(int place, long longest, AtomicInteger fallback) {
         try {
             var endpoint = cluster.endpoints().get(place);
-            transport.send(new Transport.Request("GET", endpoint, "/healthz", null, "", longest, false));
+            var answer = transport.send(new Transport.Request("GET", endpoint, "/healthz", null, "", longest, false));
+            if (answer.status() >= 500) {
+                fallback.compareAndSet(FAILED, place);
+                return FAILED;
+            }
             return place;
         } catch (IOException | InterruptedException failure) {
             return FAILED;

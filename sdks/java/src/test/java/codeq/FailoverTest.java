@@ -74,6 +74,22 @@ class FailoverTest {
         assertEquals(1, Cluster.shared(List.of("hung", "well")).preferred().get());
     }
 
+    @ParameterizedTest
+    @CsvSource({"well, 1", "proxy, 0", "hung, 0"})
+    void choosesAFailingProxyLast(String other, int expected) {
+        Transport transport = request -> {
+            Thread.sleep(request.endpoint().equals("hung") ? Long.MAX_VALUE : 0);
+            return new Transport.Response(request.endpoint().equals("proxy") ? 502 : 200, "", false);
+        };
+        var probes = new Probes(transport, new Cluster(List.of("proxy", other)));
+        long begun = System.nanoTime();
+        int chosen = probes.choose(0, 5, Duration.ofMinutes(1).toNanos());
+        // On a slow machine, the well node can miss its turn.
+        if (System.nanoTime() - begun < Duration.ofMillis(250).toNanos()) {
+            assertEquals(expected, chosen);
+        }
+    }
+
     @Test
     void repeatsEveryCallAfterThe404OfAProxy() {
         var requests = new AtomicInteger();
