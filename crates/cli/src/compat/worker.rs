@@ -69,6 +69,12 @@ pub(super) fn start(global: &GlobalArgs, args: &StartArgs) -> Result<()> {
             args.concurrency
         ));
     }
+    if args.wait_seconds > WAIT_SECONDS_MAX {
+        output::note(&format!(
+            "warning: --wait-seconds is {WAIT_SECONDS_MAX}, not {}: this is the maximum",
+            args.wait_seconds
+        ));
+    }
     let session = Session::new(global)?;
     let wait = args.wait_seconds.clamp(0, WAIT_SECONDS_MAX) as u64;
     let worker = Arc::new(Worker {

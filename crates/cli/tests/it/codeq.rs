@@ -36,13 +36,14 @@ fn a_script_for_codeq_runs_unchanged() {
     let early = run(&["task", "result", &id], &environment);
     assert!(early.status == Some(1) && early.output.contains("[ERROR] error (404)"), "{early:?}");
 
-    let start = ["worker", "start", "--events", "OTHER,MAIL", "--concurrency", "2", "--ack", "complete"];
+    let start = ["worker", "start", "--events", "OTHER,MAIL", "--concurrency=2", "--ack=complete", "--wait-seconds=9"];
     let mut worker = Codeq::start(&start, &environment);
     worker.wait_for("[INFO] Worker connected. Listening... (token: producer)");
     worker.wait_for(&format!("[OK] Task claimed: {id} (MAIL)"));
     crate::process::eventually("it is completed", || (server.state(&id) == "COMPLETED").then_some(()));
     let end = worker.stop(Signal::SIGINT);
     assert!(end.status == Some(0) && end.output.contains("[WARN] Stopping..."), "{end:?}");
+    assert!(end.output.contains("warning: --wait-seconds is 2, not 9"), "{end:?}");
     let result: Value = serde_json::from_str(&said(&["task", "result", &id], &environment)).expect("it is JSON");
     assert_eq!(result["result"]["status"], "COMPLETED");
     server.stop();
