@@ -51,7 +51,9 @@ impl<'a> Children<'a> {
         let (key, occurrence) = (marks.key.as_deref(), marks.occurrence.map(|occurrence| occurrence.0));
         let is_marked = key.is_some() || occurrence.is_some();
         let task = if is_marked { Cow::Owned(without_marks(json).map_err(unreadable)?) } else { Cow::Borrowed(json) };
-        let content = content_of(&task);
+        // Removing the marks sorts the members, and their order counts in a large task.
+        let sorted = (task.get().len() > CANONICAL_BYTES_MAX).then(|| without_marks(&task)).transpose();
+        let content = content_of(sorted.map_err(unreadable)?.as_deref().unwrap_or(&task));
         let name = match (key, occurrence) {
             (Some(_), Some(_)) => return Err(invalid("occurrence", "a task with a key has no occurrence")),
             (Some(key), None) => format!("key {}", check_key("key", key)?),
@@ -150,6 +152,7 @@ mod tests {
         let text = "x".repeat(CANONICAL_BYTES_MAX);
         let with = |number: &str| identities(&format!(r#"[{{"a":"{text}","b":{number}}}]"#));
         assert!(with("1") == with(" 1") && with("1") != with("1.0"));
+        assert!(with(r#"1,"aa":2"#) == with(r#"1,"aa":2,"occurrence":0"#));
     }
 
     #[test]
