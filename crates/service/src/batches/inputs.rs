@@ -33,7 +33,7 @@ pub(crate) async fn with_inputs(shards: &Shards, view: Arc<TaskView>) -> ApiResu
             let Ok(task) = on.task_id.parse() else { continue };
             let ended = Ended { batch, task, has_completed: on.failure.is_none(), stored: on.stored };
             // Few tasks have inputs, so the futures of all others stay small.
-            on.loaded = Box::pin(output_of(shards, &view.tenant, ended)).await?;
+            on.loaded = Box::pin(output_of(shards, &view.tenant, ended, Freshness::Linearizable)).await?;
         }
     }
     Ok(Arc::new(view))
@@ -49,7 +49,12 @@ pub(super) struct Ended {
 }
 
 /// Returns the result of a completed task or the error of another one: the copy in its batch, or else its own.
-pub(super) async fn output_of(shards: &Shards, tenant: &Arc<str>, ended: Ended) -> ApiResult<Option<Arc<str>>> {
+pub(super) async fn output_of(
+    shards: &Shards,
+    tenant: &Arc<str>,
+    ended: Ended,
+    of_task: Freshness,
+) -> ApiResult<Option<Arc<str>>> {
     let Ended { batch, task: id, has_completed, stored } = ended;
     if let Some(stored) = stored {
         // A result never changes, so any state that has it will do.
@@ -61,7 +66,7 @@ pub(super) async fn output_of(shards: &Shards, tenant: &Arc<str>, ended: Ended) 
     }
     // A closed batch has deleted its results. The task has its own for as long as it is kept.
     let question = queries::task(tenant.clone(), id, false);
-    let search = Search { tenant, id, question, freshness: Freshness::Linearizable, wait: None };
+    let search = Search { tenant, id, question, freshness: of_task, wait: None };
     let (_, task) = lookup::without_payload(shards, &search).await?;
     let task = task.filter(|task| (task.state == State::Completed) == has_completed);
     if !has_completed {

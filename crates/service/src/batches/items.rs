@@ -113,6 +113,8 @@ pub(super) struct Item<'a> {
     pub(super) shards: &'a Shards,
     pub(super) batch: &'a BatchView,
     pub(super) part: &'a PartView,
+    /// For the read at the shard of its queue.
+    pub(super) freshness: Freshness,
 }
 
 impl Item<'_> {
@@ -159,7 +161,7 @@ impl Item<'_> {
         let Some(batch) = &child else { return Ok((None, true)) };
         match batch.tasks.first() {
             Some(part) if part.state == Some(State::Completed) => {
-                Ok((Item { shards: self.shards, batch, part }.output().await?, true))
+                Ok((Item { shards: self.shards, batch, part, freshness: self.freshness }.output().await?, true))
             }
             other => Ok((None, other.is_none_or(|part| part.standing != Standing::Skipped))),
         }
@@ -177,14 +179,14 @@ impl Item<'_> {
         let Some(task) = self.part.task else { return Ok(None) };
         let has_completed = self.part.state == Some(State::Completed);
         let ended = Ended { batch: self.batch.id, task, has_completed, stored: self.part.result };
-        output_of(self.shards, &self.batch.tenant, ended).await
+        output_of(self.shards, &self.batch.tenant, ended, self.freshness).await
     }
 
     /// Finds the task in its queue or in its batch. `None` if it was deleted, or is on its way between them.
     pub(super) async fn definition(self) -> ApiResult<Option<Definition>> {
-        let Item { shards, batch, part } = self;
+        let Item { shards, batch, part, freshness } = self;
         if let Some(id) = part.task
-            && let (_, Some(task)) = find::task(shards, &batch.tenant, id, Freshness::Linearizable).await?
+            && let (_, Some(task)) = find::task(shards, &batch.tenant, id, freshness).await?
         {
             return Ok(Some(Definition::Record(task)));
         }
@@ -192,7 +194,7 @@ impl Item<'_> {
             return Ok(part.definition.clone().map(Definition::Encoded));
         }
         let question = queries::held_task(batch.id, part.number);
-        Ok(shards.read(part.shard, question, Freshness::Linearizable).await?.1.map(Definition::Encoded))
+        Ok(shards.read(part.shard, question, freshness).await?.1.map(Definition::Encoded))
     }
 }
 

@@ -78,7 +78,10 @@ impl Batches {
         }
         let selects = |part: &PartView| query.selects(part);
         let Observed { value: found, positions, age, .. } = self.select(caller, id, &selects, page, options).await?;
-        let reads = || self.items(&found.batch).map(|item| item.member(caller, query)).collect::<Vec<_>>();
+        let reading = options.reading(&self.shards, Consistency::Linearizable)?;
+        let items = self.items(&found.batch).map(|item| Item { freshness: reading.freshness(item.part.shard), ..item });
+        let items: Vec<_> = items.collect();
+        let reads = || items.iter().map(|item| item.member(caller, query)).collect::<Vec<_>>();
         let (tasks, room) = self.read_within_room(reads).await?;
         let next_cursor = found.cursor_after(tasks.len(), page);
         Ok(Observed { value: BatchTaskPage { tasks, next_cursor }, positions, age, room })
@@ -104,7 +107,12 @@ impl Batches {
     }
 
     pub(super) fn items<'a>(&'a self, batch: &'a BatchView) -> impl Iterator<Item = Item<'a>> {
-        batch.tasks.iter().map(move |part| Item { shards: &self.shards, batch, part })
+        batch.tasks.iter().map(move |part| Item {
+            shards: &self.shards,
+            batch,
+            part,
+            freshness: Freshness::Linearizable,
+        })
     }
 
     /// Reads the first items of a page, as many as fit.

@@ -54,7 +54,9 @@ impl Batches {
             return Err(of_task(Code::InvalidDependency, detail));
         }
         self.shards.admit(Demand::AddsToBatch)?;
-        let (own, _) = definition(Item { shards: &self.shards, batch: &batch, part: &part }).await?;
+        let (own, _) =
+            definition(Item { shards: &self.shards, batch: &batch, part: &part, freshness: Freshness::Linearizable })
+                .await?;
         // From now on, the tasks that start after this one keep their definitions.
         submit(&change, &[own], None).await?;
         let mut plan = RerunPlan::new(&part);
