@@ -115,6 +115,13 @@ async fn a_bound_worker_gets_no_other_queue() {
 /// Each request names the other queue, or one of its tasks.
 #[tokio::test]
 async fn no_route_reaches_another_queue() {
+    // One server would throttle the address after so many refusals.
+    for token in ["publish", "subscribe"] {
+        try_all_routes(token).await;
+    }
+}
+
+async fn try_all_routes(token: &str) {
     let server = start(&[]).await;
     let payment = leased_payment(&server).await;
     let document = server.client().get("/openapi.json").await.expect(200);
@@ -131,15 +138,13 @@ async fn no_route_reaches_another_queue() {
             if is_open || within.contains(&&*route) || of_lists.contains(&&*route) {
                 continue;
             }
-            for token in ["publish", "subscribe"] {
-                let answer = server.with_token(token).header("X-Role", "ADMIN").send(&method, &path, body).await;
-                let is_hidden = answer.status == 404 && answer.text().contains("task_not_found");
-                assert!(is_hidden || matches!(answer.status, 401 | 403), "{route} with {token}: {answer:?}");
-                tried += 1;
-            }
+            let answer = server.with_token(token).header("X-Role", "ADMIN").send(&method, &path, body).await;
+            let is_hidden = answer.status == 404 && answer.text().contains("task_not_found");
+            assert!(is_hidden || matches!(answer.status, 401 | 403), "{route} with {token}: {answer:?}");
+            tried += 1;
         }
     }
-    assert!(tried > 150, "{tried}");
+    assert!(tried > 75, "{tried}");
     server.stop().await;
 }
 

@@ -297,25 +297,31 @@ async fn a_claim_gets_no_more_bytes_than_bodies_may_take() {
 }
 
 /// Goal: a nearly full disk refuses a result that is large for the free space, and keeps the lease. Method: the alarm
-/// is raised at any free space, and the test derives the size from it.
+/// is raised at any free space, and the test reserves that space. The server soon replaces the reserve by its own.
 #[tokio::test]
 async fn a_full_disk_accepts_only_small_results() {
     let directory = tempfile::tempdir_in("/dev/shm").expect("a directory");
     let server = Running::start(settings_in(directory.path())).await;
-    create_tasks(&server.client(), 1, 1).await;
+    create_tasks(&server.client(), 20, 20).await;
     server.stop().await;
     let mut full = settings_in(directory.path());
     full.node.disk_low = Room::Percent(100);
-    (full.limits.body_bytes_max, full.limits.result_bytes_max) = (usize::MAX >> 1, usize::MAX >> 1);
     let server = Running::start(full).await;
     let client = server.client();
     until("the alarm is raised", async || server.node().lacks_room(), Option::is_some).await;
     let (_, total) = server.node().disk_space().expect("it is measured");
 
-    let task = client.post("/tasks/claim", json!({"leaseSeconds": 600})).await.expect(200);
-    let path = format!("/tasks/{}/result", text(&task, "id"));
-    let large = format!(r#"{{"status":"COMPLETED","result":{{"a":"{}"}}}}"#, "x".repeat(total as usize / 1_024));
-    assert_eq!(client.post_text(&path, &large).await.problem(507, "no_space")["definite"], true);
+    let large = json!({"status": "COMPLETED", "result": {"a": "x".repeat(10_000)}});
+    let report = async |reserved_bytes| {
+        let task = client.post("/tasks/claim", json!({"leaseSeconds": 600})).await.expect(200);
+        let path = format!("/tasks/{}/result", text(&task, "id"));
+        server.node().reserve(0, reserved_bytes);
+        (client.post(&path, large.clone()).await, path)
+    };
+    report(0).await.0.expect(200);
+    let (answer, path) = until("a refusal", async || report(total).await, |(answer, _)| answer.status != 200).await;
+    assert_eq!(answer.problem(507, "no_space")["definite"], true);
+    server.node().reserve(0, total);
     client.post(&path, json!({"status": "COMPLETED", "result": {"a": 1}})).await.expect(200);
     server.stop().await;
 }

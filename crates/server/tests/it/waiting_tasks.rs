@@ -71,7 +71,7 @@ async fn a_list_examines_only_its_batch() {
     let directory = tempfile::tempdir().expect("a directory");
     let server = Running::start(settings_in(&directory.path().join("data"))).await;
     let client = server.client();
-    client.create(json!({"command": "leaf", "payload": 0})).await;
+    client.post("/batches", json!({"tasks": vec![json!({"command": "leaf", "payload": 0}); 100]})).await.expect(201);
     let batch = client.post("/batches", json!({"tasks": [{"command": "root", "payload": 0}]})).await.expect(201);
     let root = client.post("/tasks/claim", json!({"commands": ["root"], "waitSeconds": 30})).await.expect(200);
     let (path, token) = (format!("/tasks/{}/children", text(&root, "id")), &root["leaseToken"]);
@@ -84,7 +84,9 @@ async fn a_list_examines_only_its_batch() {
         let child = client.post(&path, json!({"leaseToken": token, "batch": child})).await.expect(200);
         for (listed, count) in [(&child, 1), (&batch, number + 1)].into_iter().filter(|_| number >= 15) {
             let found = page(&client, &of(listed)).await;
-            assert_eq!((found["tasks"].as_array().map(Vec::len), &found["scanned"]), (Some(count), &json!(count)));
+            assert_eq!(found["tasks"].as_array().map(Vec::len), Some(count));
+            // A slow page moves to another thread, which reads some rows again.
+            assert!(found["scanned"].as_u64().expect("a number") <= 2 * count as u64, "{found}");
         }
     }
     server.stop().await;
