@@ -4,12 +4,6 @@ export type paths = Record<string, never>;
 export type webhooks = Record<string, never>;
 export interface components {
   schemas: {
-    Waiting: { name?: string; limit?: string; dependsOn?: string[]; dependsOnAll?: boolean };
-    OperationHold: { command: string; limit: string };
-    ErrorVariant: { fingerprint: string; message: string; count: number };
-    ChartBacklog: { ready: number; delayed: number; retrying: number; leased: number };
-    BatchHold: { command: string; limit: "maxPending" | "maxTasks" | "maxBytes"; tasks: number };
-    BatchCallbackState: { when: "ended" | "succeeded" | "died"; command?: string; state: string; taskId?: string };
     /** @description The release of a claimed task. The attempt is not counted. */
     Abandon: {
       /** @description Delay until the task becomes ready. */
@@ -137,11 +131,10 @@ export interface components {
     };
     /** @description Tasks that belong together. */
     Batch: {
-      callbacks?: components["schemas"]["BatchCallbackState"][];
-      heldBy?: components["schemas"]["BatchHold"][];
-      finishedAt?: string;
       /** @description The id of the batch. */
       batchId: string;
+      /** @description All its callback tasks. Absent if the batch has not changed since version 0.4. */
+      callbacks?: components["schemas"]["BatchCallbackState"][];
       /** @description The callback tasks that it has started. */
       called: components["schemas"]["BatchCallback"][];
       /** @description Whether the batch was cancelled. */
@@ -153,6 +146,15 @@ export interface components {
        * @description When the batch was created.
        */
       createdAt: string;
+      /** @description The number of its last task with `dependsOnAll`, whose result is that of the batch. */
+      finalTask?: number;
+      /**
+       * Format: date-time
+       * @description When it has ended.
+       */
+      finishedAt?: string;
+      /** @description The first 100 queues in which its own tasks wait for room. */
+      heldBy?: components["schemas"]["BatchHold"][];
       /** @description Names with values, for searches. */
       labels?: {
         [key: string]: string;
@@ -186,6 +188,20 @@ export interface components {
        */
       when: "ended" | "succeeded" | "died";
     };
+    /** @description A callback task of a batch, whether it has started or not. */
+    BatchCallbackState: {
+      /** @description The name of its queue. */
+      command?: string;
+      /** @description `WAITING`, `ACTIVE`, or the state in which it has ended. */
+      state: string;
+      /** @description The id of the task, as soon as it is in its queue. */
+      taskId?: string;
+      /**
+       * @description The condition that starts it.
+       * @enum {string}
+       */
+      when: "ended" | "succeeded" | "died";
+    };
     /** @description The callback tasks of a batch. */
     BatchCallbacks: {
       /** @description When a task has failed or is dead. */
@@ -197,7 +213,6 @@ export interface components {
     };
     /** @description The numbers of tasks in a batch. */
     BatchCounts: {
-      skipped?: number;
       /** @description Tasks that are in their queues, or that workers hold. */
       active: number;
       /** @description Cancelled tasks. */
@@ -208,30 +223,63 @@ export interface components {
       dead: number;
       /** @description Failed tasks. */
       failed: number;
-      /** @description Tasks that wait for other tasks. */
+      /** @description Skipped tasks, if there are any. */
+      skipped?: number;
+      /** @description Tasks that wait for other tasks, or for room in their queues. */
       waiting: number;
+    };
+    /** @description Tasks of a batch that wait for room in a queue. */
+    BatchHold: {
+      /** @description The name of the queue. */
+      command: string;
+      /**
+       * @description The limit of the queue or the quota of the tenant that is reached.
+       * @enum {string}
+       */
+      limit: "maxPending" | "maxTasks" | "maxBytes";
+      /** @description The number of tasks. */
+      tasks: number;
     };
     /** @description A task of a batch. */
     BatchMember: {
-      command?: string;
-      parent?: number;
-      heldBy?: string;
-      error?: string;
-      skipped?: boolean;
-      outdated?: boolean;
-      reruns?: number;
-      startedAt?: string;
-      finishedAt?: string;
       /** @description The child batch for which it stands. */
       childBatchId?: string;
+      /** @description The name of its queue. */
+      command?: string;
       /** @description The numbers of the tasks on which it depends. */
       dependsOn?: number[];
       /** @description Whether it depends on all other tasks. */
       dependsOnAll?: boolean;
+      /** @description The error of a task that has not completed. */
+      error?: string;
+      /**
+       * Format: date-time
+       * @description When it has ended.
+       */
+      finishedAt?: string;
+      /** @description The limit for which it waits: `maxPending`, `maxTasks` or `maxBytes`. */
+      heldBy?: string;
       /** @description The name by which other tasks depend on it. */
       name?: string;
       /** @description Its number in the batch. */
       number: number;
+      /** @description Its inputs have changed since its start. An active task then runs again, and an ended one needs a rerun. */
+      outdated?: boolean;
+      /** @description The number of the task that has added it. */
+      parent?: number;
+      /** @description Its payload, with `include=payload`. */
+      payload?: unknown;
+      /** @description The payload was requested, but is not available or belongs to a queue that the token does not read. */
+      payloadOmitted?: boolean;
+      /** @description The number of its discarded runs, if there are any. */
+      reruns?: number;
+      /** @description The batch continues without it. Its state is `CANCELLED`. */
+      skipped?: boolean;
+      /**
+       * Format: date-time
+       * @description When it last entered its queue.
+       */
+      startedAt?: string;
       /** @description `WAITING`, `ACTIVE`, or the state in which it has ended. */
       state: string;
       /** @description The id of the task, as soon as it is in its queue. */
@@ -250,16 +298,22 @@ export interface components {
     };
     /** @description A task of a batch that has ended. */
     BatchResult: {
-      /** @description The child batch for which it stands. It has no result. */
+      /** @description The child batch for which it stands. It has a result with `include=children`. */
       childBatchId?: string;
+      /** @description The error of a task that has not completed. */
+      error?: string;
       /** @description The name by which other tasks depend on it. */
       name?: string;
+      /** @description The child batch has succeeded without a task with `dependsOnAll`, so it has no result. */
+      noResult?: boolean;
       /** @description Its number in the batch. */
       number: number;
       /** @description The result of a completed task. */
       result?: unknown;
       /** @description The task has completed, but its result is no longer kept. */
       resultOmitted?: boolean;
+      /** @description The batch continues without it. Its state is `CANCELLED`. */
+      skipped?: boolean;
       /**
        * @description The state in which it has ended.
        * @enum {string}
@@ -272,7 +326,7 @@ export interface components {
     BatchResultPage: {
       /** @description The `cursor` of the next page. The last page has none. */
       nextCursor?: string;
-      /** @description The ended tasks by number, without those that wait for all. A page can be short or empty. */
+      /** @description The ended tasks by number. Those that wait for all need `include=final`. A page can be short or empty. */
       results: components["schemas"]["BatchResult"][];
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
@@ -303,6 +357,8 @@ export interface components {
        * @enum {string|null}
        */
       ifFailed?: "wait" | "cancel" | "run" | null;
+      /** @description Only for the children of a task. Identifies this one in all attempts. Without it, the content does. */
+      key?: string | null;
       /** @description Names with values, for searches. */
       labels?: {
         [key: string]: string;
@@ -311,6 +367,8 @@ export interface components {
       maxAttempts?: number | null;
       /** @description Name by which later tasks depend on it. */
       name?: string | null;
+      /** @description Only for the children of a task. The number of equal tasks before this one, for a list that takes several requests. The default counts those in this request. */
+      occurrence?: number | null;
       /** @description Tasks of the queue with the same ordering key run one after the other. */
       orderingKey?: string | null;
       /** @description Any JSON value. */
@@ -327,11 +385,16 @@ export interface components {
       /** @description URL to notify when the task finishes. */
       webhook?: string | null;
     };
+    /** @description Selects a task of a batch. */
+    BatchTaskChoice: {
+      /** @description The name or the number of the task. */
+      task: components["schemas"]["NameOrNumber"];
+    };
     /** @description A page of the tasks of a batch. */
     BatchTaskPage: {
       /** @description The `cursor` of the next page. The last page has none. */
       nextCursor?: string;
-      /** @description The tasks, by number. */
+      /** @description The tasks, by number. A page can be short or empty. */
       tasks: components["schemas"]["BatchMember"][];
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
@@ -463,6 +526,17 @@ export interface components {
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
+    /** @description The highest number of tasks in each state during an interval. The node counts them every 5 seconds. */
+    ChartBacklog: {
+      /** @description Delayed tasks, including `retrying`. */
+      delayed: number;
+      /** @description Leased tasks. */
+      leased: number;
+      /** @description Ready tasks. */
+      ready: number;
+      /** @description The delayed tasks that wait for their next attempt. */
+      retrying: number;
+    };
     /** @description Percentiles of durations. Each differs by at most an eighth from the exact value. */
     ChartPercentiles: {
       /** @description The median. */
@@ -474,9 +548,10 @@ export interface components {
     };
     /** @description What happened in an interval. */
     ChartPoint: {
-      backlog?: components["schemas"]["ChartBacklog"];
       /** @description The end of the interval, or the present if it has not ended. */
       at: number;
+      /** @description The live tasks. Absent if the node did not count them in the interval. */
+      backlog?: components["schemas"]["ChartBacklog"];
       /** @description Tasks that were cancelled. */
       cancelled: number;
       /** @description Attempts that began. */
@@ -511,7 +586,9 @@ export interface components {
     Children: {
       /** @description A child batch, which cannot be open. */
       batch?: components["schemas"]["NewBatch"] | null;
-      /** @description Identifies the request among those of this task, in all its attempts. Without it, the content does. */
+      /** @description Identifies the child batch. A later request with this key adds the tasks that it lacks. */
+      batchKey?: string | null;
+      /** @description Identifies the request among those of this task, in all its attempts. A later request with this key has no effect. Without it, each child is recognised on its own. */
       key?: string | null;
       /** @description Lease token. */
       leaseToken?: string | null;
@@ -676,15 +753,11 @@ export interface components {
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
-    /** @description Dead letters of one queue with similar errors. */
+    /** @description Tasks of one queue that ended with the same error. */
     DeadGroup: {
-      title?: string;
-      location?: string;
-      variants?: components["schemas"]["ErrorVariant"][];
-      otherCount?: number;
       /** @description The name of the queue. */
       command: string;
-      /** @description The number of dead letters. */
+      /** @description The number of tasks. */
       count: number;
       /** @description The error of the task that died last. */
       error: string;
@@ -704,16 +777,24 @@ export interface components {
        * @description When the last of them died.
        */
       lastAt: string;
+      /** @description The application's innermost frame, if the error has a stack trace. */
+      location?: string;
+      /** @description The number of tasks with further messages, if there are any. */
+      otherCount?: number;
       /** @description The ids of some of them. */
       sampleIds: string[];
       /** @description The tenant. */
       tenantId: string;
+      /** @description The type and the message in one line, with `<*>` for each value that differs between the tasks. */
+      title?: string;
+      /** @description If the messages differ: the 10 most recent ones, the most frequent first. */
+      variants?: components["schemas"]["ErrorVariant"][];
     };
-    /** @description Dead letters, grouped by queue and error. */
+    /** @description Dead letters or failed tasks, grouped by queue and error. */
     DeadGroups: {
       /** @description The groups, the largest first. */
       groups: components["schemas"]["DeadGroup"][];
-      /** @description Whether the groups count only a part of the dead letters. */
+      /** @description Whether the groups count only a part of the tasks. */
       partial?: boolean;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
@@ -745,7 +826,7 @@ export interface components {
       overlap?: "allow" | "skip" | null;
       /**
        * Format: date-time
-       * @description No run is earlier.
+       * @description No run is earlier. The interval of a new schedule counts from this time.
        */
       startAt?: string | null;
       /** @description The task to create. */
@@ -760,15 +841,18 @@ export interface components {
     };
     /** @description A task on which another one depends. */
     Dependency: {
-      error?: string;
-      skipped?: boolean;
+      /** @description The child batch whose failure has started the callback task `died`. */
       childBatchId?: string;
+      /** @description Its error, unless it has completed. */
+      error?: string;
       /** @description Its name in the batch. */
       name: string;
       /** @description Its result. */
       result?: unknown;
       /** @description The result is too large to be included. Read it from the task. */
       resultOmitted?: boolean;
+      /** @description The batch continues without it. Its state is `CANCELLED`. */
+      skipped?: boolean;
       /**
        * @description The state in which it has ended, unless it has completed.
        * @enum {string}
@@ -809,6 +893,11 @@ export interface components {
        * @description Time at which the task becomes ready. Takes precedence over `delaySeconds`.
        */
       runAt?: string | null;
+      /**
+       * @description Whether to `keep` or `clear` the saved state. By default, it is cleared if the payload changes.
+       * @enum {string|null}
+       */
+      savedState?: "keep" | "clear" | null;
       /** @description URL to notify when the task finishes. */
       webhook?: string | null;
     };
@@ -870,6 +959,15 @@ export interface components {
     Elections: {
       /** @description Oldest first. */
       elections: components["schemas"]["Election"][];
+    };
+    /** @description The tasks of a group that have the same message. */
+    ErrorVariant: {
+      /** @description The number of tasks. */
+      count: number;
+      /** @description The value of the filter `fingerprint` that selects these tasks. */
+      fingerprint: string;
+      /** @description The message in one line. */
+      message: string;
     };
     /** @description An extended lease. */
     Extended: {
@@ -1436,6 +1534,8 @@ export interface components {
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
+    /** @description The name or the number of a task in its batch. */
+    NameOrNumber: string | number;
     /** @description An artifact of a result. */
     NewArtifact: {
       /** @description Content in Base64. */
@@ -1495,7 +1595,7 @@ export interface components {
       overlap?: "allow" | "skip" | null;
       /**
        * Format: date-time
-       * @description No run is earlier.
+       * @description No run is earlier. The interval of a new schedule counts from this time.
        */
       startAt?: string | null;
       /** @description The task to create. */
@@ -1676,9 +1776,6 @@ export interface components {
     };
     /** @description An operation on many tasks. */
     Operation: {
-      skippedBy?: { [key: string]: number };
-      inBatches?: number;
-      heldBy?: components["schemas"]["OperationHold"][];
       /** @description The number of tasks that it has changed. */
       changed: number;
       /** @description Whether it only counts the tasks. */
@@ -1692,8 +1789,12 @@ export interface components {
        * @description When it ended.
        */
       finishedAt?: string;
+      /** @description The limits at which a running redrive waits for room. */
+      heldBy?: components["schemas"]["OperationHold"][];
+      /** @description The number of changed tasks that belong to a batch, if there are any. */
+      inBatches?: number;
       /**
-       * @description What it does.
+       * @description What it does. Every redrive or retry of many tasks is a `dlq.redrive`.
        * @enum {string}
        */
       kind: "dlq.redrive" | "dlq.purge" | "queue.purge" | "tasks.cancel";
@@ -1707,6 +1808,10 @@ export interface components {
       sampleIds?: string[];
       /** @description The number of tasks that it could not change. */
       skipped: number;
+      /** @description The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `payloadTooLarge` or `tooManyQueues`. */
+      skippedBy?: {
+        [key: string]: number;
+      };
       /**
        * Format: date-time
        * @description When it started.
@@ -1726,6 +1831,13 @@ export interface components {
       updatedAt: string;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description A limit that leaves no room for the next task of a redrive. */
+    OperationHold: {
+      /** @description The queue of the task. */
+      command: string;
+      /** @description `maxPending` of the queue, or `maxTasks` or `maxBytes` of the tenant. */
+      limit: string;
     };
     /** @description A page of operations. */
     OperationPage: {
@@ -2380,11 +2492,16 @@ export interface components {
       payload?: unknown;
       /** @description New priority. */
       priority?: number | null;
+      /**
+       * @description Whether to `keep` or `clear` the saved state. By default, it is cleared if the payload changes.
+       * @enum {string|null}
+       */
+      savedState?: "keep" | "clear" | null;
     };
-    /** @description The redrive of many dead letters. */
+    /** @description The redrive or retry of many tasks. */
     RedriveMany: {
       /**
-       * @description Whether to `reset` or `keep` the number of attempts.
+       * @description Whether to `reset` or `keep` the number of attempts. A delayed task always keeps it.
        * @enum {string|null}
        */
       attempts?: "reset" | "keep" | null;
@@ -2392,7 +2509,7 @@ export interface components {
       delaySeconds?: number | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter. */
+      /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. Only `POST /tasks/retry` accepts `state` and `status`, in place of `states`. */
       filter?: {
         [key: string]: unknown;
       } | null;
@@ -2400,8 +2517,13 @@ export interface components {
       priority?: number | null;
       /** @description The maximum number of tasks per second. The default is 100. */
       ratePerSecond?: number | null;
-      /** @description The states of the tasks: `DEAD`, `FAILED` or both. The default is `DEAD`, and for a batch both. */
-      states?: ("DEAD" | "FAILED")[] | null;
+      /**
+       * @description Whether to `keep` or `clear` the saved state. The default is `keep`.
+       * @enum {string|null}
+       */
+      savedState?: "keep" | "clear" | null;
+      /** @description The states of the tasks. The default is `DEAD` for dead letters, and otherwise `DEAD` and `FAILED`. */
+      states?: ("DEAD" | "FAILED" | "CANCELLED" | "DELAYED")[] | null;
     };
     /** @description The result of a reload. */
     Reloaded: {
@@ -2535,6 +2657,8 @@ export interface components {
       blocked?: components["schemas"]["Blocked"];
       /** @description The name of the queue. */
       command: string;
+      /** @description Whether the interval counts from a `startAt` that is not one of its multiples since 1970. */
+      countsFromStart?: boolean;
       /**
        * Format: date-time
        * @description When the schedule was created.
@@ -2909,8 +3033,6 @@ export interface components {
     };
     /** @description A task. Members that are empty or 0 are omitted. */
     Task: {
-      parentTaskId?: string;
-      waiting?: components["schemas"]["Waiting"];
       /** @description Maximum duration of an attempt, including extensions of its lease. */
       attemptTimeoutSeconds?: number;
       /** @description The number of deliveries so far. */
@@ -2952,7 +3074,7 @@ export interface components {
       finishedAt?: string;
       /** @description An attempt has written a log. */
       hasLogs?: boolean;
-      /** @description The id. */
+      /** @description The id. A waiting task has its reference instead: the id of its batch, a dot, and its number. */
       id: string;
       /** @description The idempotency key. */
       idempotencyKey?: string;
@@ -2983,10 +3105,12 @@ export interface components {
        * @description The estimated end of the lease.
        */
       leaseUntil?: string;
-      /** @description The maximum number of deliveries. */
+      /** @description The maximum number of deliveries. 0 for a waiting task that leaves it to its queue. */
       maxAttempts: number;
       /** @description Tasks of the queue with the same ordering key run one after the other. */
       orderingKey?: string;
+      /** @description The task that has added this one to its batch. */
+      parentTaskId?: string;
       /** @description The payload, with its original bytes. Lists have it only on request. */
       payload?: unknown;
       /** @description The size of the payload. Only in lists that omit the payload. */
@@ -3051,6 +3175,8 @@ export interface components {
        * @description The time of the last change of the state.
        */
       updatedAt: string;
+      /** @description What a task in the state `WAITING` waits for. */
+      waiting?: components["schemas"]["Waiting"];
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
       /** @description The URL that receives the result. */
@@ -3467,6 +3593,17 @@ export interface components {
       /** @description Reason for the decision. */
       reason: string;
     };
+    /** @description What a task waits for in its batch. */
+    Waiting: {
+      /** @description The references of the tasks on which it depends, including those that have ended. */
+      dependsOn?: string[];
+      /** @description It depends on all other tasks of its batch. */
+      dependsOnAll?: boolean;
+      /** @description The limit that keeps it out of its queue: `maxPending`, `maxTasks` or `maxBytes`. If absent, it waits for tasks. */
+      limit?: string;
+      /** @description The name of the task in its batch. */
+      name?: string;
+    };
     /** @description A part of an accepted request that the server changed or ignored. */
     Warning: {
       /** @description What the server did instead, and why. */
@@ -3599,13 +3736,16 @@ export type AttemptLog = components["schemas"]["AttemptLog"];
 export type Backoff = components["schemas"]["Backoff"];
 export type Batch = components["schemas"]["Batch"];
 export type BatchCallback = components["schemas"]["BatchCallback"];
+export type BatchCallbackState = components["schemas"]["BatchCallbackState"];
 export type BatchCallbacks = components["schemas"]["BatchCallbacks"];
 export type BatchCounts = components["schemas"]["BatchCounts"];
+export type BatchHold = components["schemas"]["BatchHold"];
 export type BatchMember = components["schemas"]["BatchMember"];
 export type BatchPage = components["schemas"]["BatchPage"];
 export type BatchResult = components["schemas"]["BatchResult"];
 export type BatchResultPage = components["schemas"]["BatchResultPage"];
 export type BatchTask = components["schemas"]["BatchTask"];
+export type BatchTaskChoice = components["schemas"]["BatchTaskChoice"];
 export type BatchTaskPage = components["schemas"]["BatchTaskPage"];
 export type Blocked = components["schemas"]["Blocked"];
 export type Callback = components["schemas"]["Callback"];
@@ -3614,6 +3754,7 @@ export type CallbackTask = components["schemas"]["CallbackTask"];
 export type Cancel = components["schemas"]["Cancel"];
 export type CancelMany = components["schemas"]["CancelMany"];
 export type Chart = components["schemas"]["Chart"];
+export type ChartBacklog = components["schemas"]["ChartBacklog"];
 export type ChartPercentiles = components["schemas"]["ChartPercentiles"];
 export type ChartPoint = components["schemas"]["ChartPoint"];
 export type Checkpoints = components["schemas"]["Checkpoints"];
@@ -3639,6 +3780,7 @@ export type Edit = components["schemas"]["Edit"];
 export type Election = components["schemas"]["Election"];
 export type ElectionEvents = components["schemas"]["ElectionEvents"];
 export type Elections = components["schemas"]["Elections"];
+export type ErrorVariant = components["schemas"]["ErrorVariant"];
 export type Extended = components["schemas"]["Extended"];
 export type ExtendedLeases = components["schemas"]["ExtendedLeases"];
 export type FailedContact = components["schemas"]["FailedContact"];
@@ -3677,6 +3819,7 @@ export type MissingHistory = components["schemas"]["MissingHistory"];
 export type MoreTasks = components["schemas"]["MoreTasks"];
 export type Nack = components["schemas"]["Nack"];
 export type Nacked = components["schemas"]["Nacked"];
+export type NameOrNumber = components["schemas"]["NameOrNumber"];
 export type NewArtifact = components["schemas"]["NewArtifact"];
 export type NewBatch = components["schemas"]["NewBatch"];
 export type NewDependency = components["schemas"]["NewDependency"];
@@ -3689,6 +3832,7 @@ export type NodeStatus = components["schemas"]["NodeStatus"];
 export type Nothing = components["schemas"]["Nothing"];
 export type OpenApi = components["schemas"]["OpenApi"];
 export type Operation = components["schemas"]["Operation"];
+export type OperationHold = components["schemas"]["OperationHold"];
 export type OperationPage = components["schemas"]["OperationPage"];
 export type OrchestratorHealth = components["schemas"]["OrchestratorHealth"];
 export type OrchestratorReport = components["schemas"]["OrchestratorReport"];
@@ -3789,6 +3933,7 @@ export type TopicPolicy = components["schemas"]["TopicPolicy"];
 export type TopicRetention = components["schemas"]["TopicRetention"];
 export type TransferRequest = components["schemas"]["TransferRequest"];
 export type Vote = components["schemas"]["Vote"];
+export type Waiting = components["schemas"]["Waiting"];
 export type Warning = components["schemas"]["Warning"];
 export type WebhookSecret = components["schemas"]["WebhookSecret"];
 export type Whoami = components["schemas"]["Whoami"];
@@ -3797,9 +3942,3 @@ export type WorkerInstance = components["schemas"]["WorkerInstance"];
 export type Workers = components["schemas"]["Workers"];
 export type $defs = Record<string, never>;
 export type operations = Record<string, never>;
-export type BatchCallbackState = components["schemas"]["BatchCallbackState"];
-export type BatchHold = components["schemas"]["BatchHold"];
-export type ChartBacklog = components["schemas"]["ChartBacklog"];
-export type ErrorVariant = components["schemas"]["ErrorVariant"];
-export type OperationHold = components["schemas"]["OperationHold"];
-export type Waiting = components["schemas"]["Waiting"];
