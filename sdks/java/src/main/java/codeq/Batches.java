@@ -17,40 +17,46 @@ public final class Batches {
 
     /**
      * A batch as a server returned it. {@code called} contains the callback tasks that it has started. {@code parentId}
-     * is the batch in which this one counts as a task. It can be null, as can {@code name}, {@code finishedAt} and
-     * {@code finalTask}, the number of the task whose result is that of the batch.
+     * is the batch in which this one counts as a task. It can be null, as can {@code name}.
      */
     public record Batch(
             @WireName("batchId") String id, String name, Map<String, String> labels, String parentId, BatchState state, boolean sealed,
-            boolean cancelled, Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings,
-            List<CallbackState> callbacks, List<Hold> heldBy, Integer finalTask, Instant finishedAt) {
-        /** Replaces absent labels and lists with empty ones. */
+            boolean cancelled, Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings) {
+        /** Replaces absent labels and warnings with empty ones. */
         public Batch {
             labels = labels == null ? Map.of() : labels;
             warnings = Wire.list(warnings);
-            callbacks = Wire.list(callbacks);
-            heldBy = Wire.list(heldBy);
-        }
-
-        /** Creates a batch with the components of version 0.4. */
-        public Batch(
-                String id, String name, Map<String, String> labels, String parentId, BatchState state, boolean sealed, boolean cancelled,
-                Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings) {
-            this(id, name, labels, parentId, state, sealed, cancelled, counts, called, createdAt, warnings, null, null, null, null);
         }
 
         Batch withWarnings(List<ServerWarning> kept) {
-            return new Batch(
-                    id, name, labels, parentId, state, sealed, cancelled, counts, called, createdAt, kept, callbacks, heldBy, finalTask,
-                    finishedAt);
+            return new Batch(id, name, labels, parentId, state, sealed, cancelled, counts, called, createdAt, kept);
+        }
+    }
+
+    /**
+     * The numbers of tasks in a batch. Waiting tasks wait for others or for room, and active ones are in their queues
+     * or with workers.
+     */
+    public record Counts(int waiting, int active, int completed, int failed, int dead, int cancelled) {}
+
+    /** A callback task. {@code when} is {@code ended}, {@code succeeded} or {@code died}. */
+    public record Callback(String when, String taskId) {}
+
+    /**
+     * A task of a batch. {@code state} is {@code WAITING}, {@code ACTIVE}, or the state in which the task has ended.
+     * {@code taskId} is null until the task is in its queue. A child batch has {@code childBatchId} instead.
+     * {@code dependsOn} contains the numbers of other members.
+     */
+    public record Member(
+            int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll) {
+        /** Replaces absent dependencies with an empty list. */
+        public Member {
+            dependsOn = Wire.list(dependsOn);
         }
     }
 
     /** Tasks that wait for room in a queue. {@code limit} is {@code maxPending}, {@code maxTasks} or {@code maxBytes}. */
     public record Hold(@WireName("command") String queue, String limit, long tasks) {}
-
-    /** A callback task, whether it has started or not. {@code state} is that of a {@link Member}. */
-    public record CallbackState(String when, @WireName("command") String queue, String state, String taskId) {}
 
     /** What {@link #resultsWith} adds. */
     public enum Include {
@@ -60,41 +66,7 @@ public final class Batches {
         FINAL
     }
 
-    /**
-     * The numbers of tasks in a batch. Waiting tasks wait for others or for room, and active ones are in their queues
-     * or with workers.
-     */
-    public record Counts(int waiting, int active, int completed, int failed, int dead, int cancelled, int skipped) {
-        /** Creates counts without skipped tasks. */
-        public Counts(int waiting, int active, int completed, int failed, int dead, int cancelled) {
-            this(waiting, active, completed, failed, dead, cancelled, 0);
-        }
-    }
-
-    /** A callback task. {@code when} is {@code ended}, {@code succeeded} or {@code died}. */
-    public record Callback(String when, String taskId) {}
-
-    /**
-     * A task of a batch. {@code state} is {@code WAITING}, {@code ACTIVE}, or the state in which the task has ended.
-     * {@code taskId} is null until the task is in its queue. A child batch has {@code childBatchId} instead.
-     * {@code dependsOn} contains the numbers of other members, and {@code parent} that of the task that has added it.
-     * {@code heldBy} is the limit at which it waits for room. It is {@code outdated} if its inputs have changed.
-     */
-    public record Member(
-            int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll,
-            @WireName("command") String queue, Integer parent, String heldBy, String error, boolean skipped, boolean outdated, int reruns,
-            Instant startedAt, Instant finishedAt) {
-        /** Replaces absent dependencies with an empty list. */
-        public Member {
-            dependsOn = Wire.list(dependsOn);
-        }
-
-        /** Creates a member with the components of version 0.4. */
-        public Member(
-                int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll) {
-            this(number, name, state, taskId, childBatchId, dependsOn, dependsOnAll, null, null, null, null, false, false, 0, null, null);
-        }
-    }
+    private record Holds(List<Hold> heldBy) {}
 
     private record Page(List<Batch> batches, List<Member> tasks, List<Wire.BatchResultData> results) {}
 
@@ -182,6 +154,11 @@ public final class Batches {
     /** Returns a batch. */
     public Batch get(String id) {
         return codeq.send(Call.get(PATH + Call.segment(id)), Batch.class);
+    }
+
+    /** Reads the limits at which tasks of a batch wait for room. */
+    public List<Hold> heldBy(String id) {
+        return Wire.list(codeq.send(Call.get(PATH + Call.segment(id)), Holds.class).heldBy());
     }
 
     /** Lists the tasks of a batch. */

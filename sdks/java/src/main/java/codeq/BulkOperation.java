@@ -13,29 +13,21 @@ public final class BulkOperation {
 
     /**
      * The progress of an operation. {@code state} is {@code RUNNING}, {@code STOPPED}, {@code SUCCEEDED} or
-     * {@code FAILED}. Each processed task is changed or skipped; {@code skippedBy} has the reasons. {@code inBatches}
-     * counts the changed tasks that belong to a batch.
+     * {@code FAILED}. Each processed task is changed or skipped.
      */
     public record Status(
             @WireName("operationId") String id, String kind, String state, boolean dryRun, long processed, long changed, long skipped,
-            String error, List<ServerWarning> warnings, Map<String, Long> skippedBy, long inBatches, List<Hold> heldBy) {
-        /** Replaces absent lists and reasons with empty ones. */
+            String error, List<ServerWarning> warnings) {
+        /** Replaces absent warnings with an empty list. */
         public Status {
             warnings = Wire.list(warnings);
-            skippedBy = skippedBy == null ? Map.of() : skippedBy;
-            heldBy = Wire.list(heldBy);
-        }
-
-        /** Creates a status with the components of version 0.4. */
-        public Status(
-                String id, String kind, String state, boolean dryRun, long processed, long changed, long skipped, String error,
-                List<ServerWarning> warnings) {
-            this(id, kind, state, dryRun, processed, changed, skipped, error, warnings, null, 0, null);
         }
     }
 
     /** A limit at which a redrive waits for room: {@code maxPending}, {@code maxTasks} or {@code maxBytes}. */
     public record Hold(@WireName("command") String queue, String limit) {}
+
+    private record Holds(List<Hold> heldBy) {}
 
     /** An operation that has no effect before {@link #start}. */
     public static final class Plan {
@@ -108,6 +100,11 @@ public final class BulkOperation {
     /** Returns the progress at the time of the server's answer. */
     public Status status() {
         return status;
+    }
+
+    /** Reads the limits at which the operation now waits for room. */
+    public List<Hold> heldBy() {
+        return Wire.list(codeq.send(Call.get(PATH + Call.segment(status.id())), Holds.class).heldBy());
     }
 
     /** Reads the operation again. */

@@ -72,19 +72,10 @@ public final class Schedules {
     public record Schedule(
             @WireName("command") String queue, String name, String cron, String timeZone, Double intervalSeconds, boolean paused,
             String overlap, Instant startAt, Instant endAt, long runs, Run lastRun, List<Run> nextRuns,
-            List<ServerWarning> warnings, String owner) {
+            List<ServerWarning> warnings) {
         /** Replaces absent warnings with an empty list. */
         public Schedule {
             warnings = Wire.list(warnings);
-        }
-
-        /** Creates a schedule without an owner. */
-        public Schedule(
-                String queue, String name, String cron, String timeZone, Double intervalSeconds, boolean paused,
-                String overlap, Instant startAt, Instant endAt, long runs, Run lastRun, List<Run> nextRuns,
-                List<ServerWarning> warnings) {
-            this(queue, name, cron, timeZone, intervalSeconds, paused, overlap, startAt, endAt, runs, lastRun, nextRuns,
-                    warnings, null);
         }
     }
 

@@ -291,7 +291,7 @@ public final class Task {
         return data.parentTaskId();
     }
 
-    /** Returns what a task in the state {@link TaskState#WAITING} waits for, or null. */
+    /** Returns what the task waits for in its batch, or null; see {@link TaskFilter#waiting}. */
     public Waiting waiting() {
         return data.waiting();
     }
@@ -485,6 +485,6 @@ public final class Task {
     /** Returns the id, the queue and the state. */
     @Override
     public String toString() {
-        return "task " + id() + " in " + queue() + ": " + state();
+        return "task " + id() + " in " + queue() + ": " + data.state();
     }
 }

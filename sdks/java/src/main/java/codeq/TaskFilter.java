@@ -25,6 +25,14 @@ public final class TaskFilter {
         return add("state", List.of(states));
     }
 
+    /**
+     * Selects the tasks that wait in their batches, in addition to {@link #states}. Such a task has {@link Task#waiting}
+     * and the state {@link TaskState#UNKNOWN}. Its id is a reference, with which it can be read and awaited.
+     */
+    public TaskFilter waiting() {
+        return add("state", List.of("WAITING"));
+    }
+
     /** Selects tasks by id. */
     public TaskFilter ids(String... ids) {
         return add("ids", List.of(ids));

@@ -17,12 +17,7 @@ public enum TaskState {
     /** The task is a dead letter: all its attempts failed. */
     DEAD,
     /** The task was cancelled. */
-    CANCELLED,
-    /**
-     * The task waits in its batch. A list has it only if the filter has this state. Its id is a reference, with which it
-     * can be read and awaited.
-     */
-    WAITING;
+    CANCELLED;
 
     /** Returns the state with a name of the API. */
     static TaskState of(String name) {
@@ -36,6 +31,6 @@ public enum TaskState {
 
     /** Returns whether a task in this state has ended. */
     public boolean hasEnded() {
-        return compareTo(COMPLETED) >= 0 && this != WAITING;
+        return compareTo(COMPLETED) >= 0;
     }
 }

@@ -94,15 +94,17 @@ class ServerWorkflowTest extends WorkflowTest {
         var id = run(tasks, codeq.worker().consume(queue, Object.class, payload -> {
             throw JobException.fail("no paper");
         })).id();
-        var waiting = codeq.list(TaskFilter.all().batch(id).states(TaskState.WAITING)).all().toList().get(0);
+        var waiting = codeq.list(TaskFilter.all().batch(id).waiting()).all().toList().get(0);
         assertEquals(List.of("last", false), List.of(waiting.waiting().name(), waiting.state().hasEnded()));
         assertEquals(1, ServerTest.changed(codeq.retryAll(TaskFilter.all().batch(id)).savedState(SavedStateRule.CLEAR).dryRun()));
-        assertEquals(1, batches.skip(id, "last").counts().skipped());
+        assertEquals(List.of(), batches.heldBy(id));
+        assertEquals(0, batches.skip(id, "last").counts().waiting());
         var results = batches.resultsWith(id, Batches.Include.FINAL).items();
         assertEquals("no paper", results.get(0).error());
         assertTrue(assertThrows(CodeqException.class, () -> results.get(1).result(Object.class)).getMessage().contains("skipped"));
         batches.rerun(id, results.get(0).number());
-        assertEquals(1, batches.tasks(id).items().get(0).reruns());
+        var members = codeq.request("GET", Batches.PATH + Call.segment(id) + "/tasks", null, Json.Raw.class);
+        assertTrue(members.text().contains("\"reruns\":1"), members.text());
     }
 
     @Test

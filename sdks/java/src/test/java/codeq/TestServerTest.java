@@ -41,8 +41,8 @@ class TestServerTest {
             assertTrue(schedules.declare("shop", ScheduleKeeperTest.named("old")).inEffect());
             assertTrue(schedules.declare("shop", ScheduleKeeperTest.named("new")).inEffect());
             assertFalse(schedules.declare("shop", ScheduleKeeperTest.named("old")).inEffect());
-            var found = schedules.list("a").all().map(schedule -> schedule.owner() + " " + schedule.name());
-            assertEquals(List.of("shop new"), found.toList());
+            var found = schedules.list("a").all().map(Schedules.Schedule::name);
+            assertEquals(List.of("new"), found.toList());
         }
     }
 }

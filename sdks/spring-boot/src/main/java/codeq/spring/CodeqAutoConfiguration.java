@@ -105,8 +105,10 @@ public final class CodeqAutoConfiguration {
     }
 
     @Bean
-    ScheduleSetter codeqScheduleSetter(Codeq codeq, CodeqProperties properties, Declarations declarations) {
-        return new ScheduleSetter(codeq, declarations, properties.schedules());
+    ScheduleSetter codeqScheduleSetter(
+            Codeq codeq, CodeqProperties properties, Declarations declarations, Environment environment) {
+        var owner = environment.getProperty("codeq.schedules.owner");
+        return new ScheduleSetter(codeq, declarations, properties.schedules(), owner);
     }
 
     @Configuration(proxyBeanMethods = false)

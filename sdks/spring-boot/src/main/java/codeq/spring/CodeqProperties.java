@@ -56,18 +56,8 @@ public record CodeqProperties(
      * The properties below {@code codeq.schedules}.
      *
      * @param enabled Whether this process sets the declared schedules when it starts. That needs a producer's token.
-     * @param owner Name under which the application declares its schedules. The server deletes the owner's other ones.
      */
-    public record Schedules(@DefaultValue("true") boolean enabled, String owner) {
-        /** Takes all properties. */
-        @ConstructorBinding
-        public Schedules {}
-
-        /** Takes the properties of schedules without an owner. */
-        public Schedules(boolean enabled) {
-            this(enabled, null);
-        }
-    }
+    public record Schedules(@DefaultValue("true") boolean enabled) {}
 
     /** Omits the tokens. */
     @Override
