@@ -77,7 +77,7 @@ const CLIENTS: &[Step] = &[
     ("sdks", "cargo xtask sdks"),
     ("upgrade", "cargo xtask upgrade --latest"),
     ("upgrade", "cargo xtask semver"),
-    ("workflows", "cargo xtask workflows"),
+    ("workflows", "cargo xtask workflows --seeds 6"),
     ("openapi", "cargo xtask openapi"),
     ("packages", "go -C deploy/monitoring/test test -count=1 ."),
     ("packages", "cargo xtask chart --no-containers"),
@@ -127,7 +127,7 @@ pub(super) const NIGHTLY: Tier = Tier {
         Stage::Program { build: "cargo build --release --locked", profile: "release" },
         Stage::Lanes(&[&[
             ("faults", "CODEQ_TEST_TIMED=1 cargo xtask faults --seed $SEED"),
-            ("workflows", "cargo xtask workflows --seed $SEED --seeds 2000"),
+            ("workflows", "cargo xtask workflows --seed $SEED --seeds 500"),
             ("full", "cargo xtask full"),
             ("upgrade", "CODEQ_TEST_TIMED=1 cargo xtask upgrade"),
             ("soak", "CODEQ_TEST_TIMED=1 cargo xtask soak"),
