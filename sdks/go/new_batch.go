@@ -75,7 +75,7 @@ type wireBatchTask struct {
 	DependsOn    []any       `json:"dependsOn,omitempty"`
 	DependsOnAll bool        `json:"dependsOnAll,omitempty"`
 	IfFailed     FailureRule `json:"ifFailed,omitempty"`
-	Key          string      `json:"key,omitempty"`
+	ChildKey     string      `json:"key,omitempty"`
 }
 
 type wireDependency struct {
@@ -111,7 +111,7 @@ func (t *BatchTask) encode() (json.RawMessage, *Error) {
 			return nil, invalid("IfFailedByName has a rule for %q, which is not in DependsOn", name)
 		}
 	}
-	wire := wireBatchTask{wireTask: task, Name: t.Name, DependsOnAll: t.DependsOnAll, IfFailed: t.IfFailed, Key: t.Key}
+	wire := wireBatchTask{wireTask: task, Name: t.Name, DependsOnAll: t.DependsOnAll, IfFailed: t.IfFailed, ChildKey: t.Key}
 	for _, name := range t.DependsOn {
 		if rule := t.IfFailedByName[name]; rule != "" {
 			wire.DependsOn = append(wire.DependsOn, wireDependency{name, rule})
