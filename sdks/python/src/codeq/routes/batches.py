@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import secrets
-from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
@@ -205,12 +205,7 @@ class Batches(Routes):
 
     def _with_tasks(self, route: str, tasks: Iterable[NewTask], members: dict[str, object], key: str | None) -> Flow[Batch]:
         headers = {"Idempotency-Key": key or secrets.token_hex(16)}
-
-        def send(creation: Creation) -> Flow[Batch]:
-            body = {"tasks": [task.members(in_batch=True) for task in creation.tasks], **members}
-            return read(Batch, (yield from self._send("POST", route, body, headers=headers | creation.headers)))
-
-        return surrounded(self._app.middleware, list(tasks), send)
+        return send_tasks(self, route, tasks, lambda listed: {"tasks": listed, **members}, headers)
 
     def _get(self, batch: str) -> Flow[Batch]:
         """Reads a batch."""
@@ -354,3 +349,19 @@ def describe(
     callbacks = {"succeeded": succeeded, "died": died, "ended": ended}
     members = {"name": name, "labels": labels, "callbacks": {when: task.members() for when, task in callbacks.items() if task}}
     return {member: value for member, value in members.items() if value is not None}
+
+
+def send_tasks(
+    routes: Routes,
+    route: str,
+    tasks: Iterable[NewTask],
+    body: Callable[[object], Mapping[str, object]],
+    headers: Mapping[str, str] | None = None,
+) -> Flow[Batch]:
+    """Sends tasks of a batch inside the middleware. `body` returns the members of the request, given the list of tasks."""
+
+    def send(creation: Creation) -> Flow[Batch]:
+        members = body([task.members(in_batch=True) for task in creation.tasks])
+        return read(Batch, (yield from routes._send("POST", route, members, headers={**(headers or {}), **creation.headers})))
+
+    return surrounded(routes._app.middleware, list(tasks), send)

@@ -39,15 +39,16 @@ class Children(Routes):
         """`parent` is the claimed task."""
         super().__init__(app)
         self._parent, self._key = parent, key
+        self._occurrences = Occurrences()
         self._digest = hashlib.sha256()
         """Covers all parts so far, so equal parts of one list have different keys."""
 
-    def add(self, part: Part, occurrences: Occurrences) -> Flow[None]:
-        """Adds the next part of a list. `occurrences` are those of the attempt."""
+    def add(self, part: Part, occurrences: Occurrences | None = None) -> Flow[None]:
+        """Adds the next part of a list. `occurrences` are those of the attempt, by default of this call."""
         if part.tasks:
-            yield from self._add(part, occurrences)
+            yield from self._add(part, self._occurrences if occurrences is None else occurrences)
 
-    def add_batch(self, given: Iterable[NewTask], options: BatchOptions, batch_key: str | None) -> Flow[Batch]:
+    def add_batch(self, given: Iterable[NewTask], options: BatchOptions, batch_key: str | None = None) -> Flow[Batch]:
         """Adds a child batch."""
         batch, listed = describe(**options), list(given)
         self._digest.update(dump_stable(batch if batch_key is None else [batch, batch_key]))
