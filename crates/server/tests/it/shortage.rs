@@ -311,7 +311,7 @@ async fn a_full_disk_accepts_only_small_results() {
     until("the alarm is raised", async || server.node().lacks_room(), Option::is_some).await;
     let (_, total) = server.node().disk_space().expect("it is measured");
 
-    let large = json!({"status": "COMPLETED", "result": {"a": "x".repeat(10_000)}});
+    let large = json!({"status": "COMPLETED", "result": {"a": "x".repeat(4_000)}});
     let report = async |reserved_bytes| {
         let task = client.post("/tasks/claim", json!({"leaseSeconds": 600})).await.expect(200);
         let path = format!("/tasks/{}/result", text(&task, "id"));
