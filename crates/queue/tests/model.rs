@@ -970,6 +970,11 @@ impl World {
                 Ok(())
             }
             Step::Upkeep { which, what } => {
+                // The start of an entry can make the batch dormant. The model assumes that a wake has its record.
+                let wakes = *what > 2;
+                if wakes && !(joined && self.open) {
+                    self.begin();
+                }
                 let id = batch(*which % 2, *which / 2);
                 let found = self.shard.batch(&whole(id));
                 let updated_at = found.as_ref().map(|found| found.view(&whole(id)).updated_at).unwrap_or_default();
@@ -979,7 +984,7 @@ impl World {
                     1 | 2 => BatchOp::Expire { id, updated_at, record },
                     _ => BatchOp::Wake { id, updated_at, record },
                 };
-                self.apply(&Op::Batch(op), joined)
+                self.apply(&Op::Batch(op), joined || wakes)
             }
             Step::Part { which, how } => {
                 self.act_on_part(*which, *how, joined)?;
