@@ -1,7 +1,7 @@
 /** The frame around all pages: navigation, state of the connection, dialogs, shortcuts. */
 import { signal } from "@preact/signals";
 import type { ComponentType, JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import { choosesTenant, isAllTenants, isOperator, permissionFor, samplesFit } from "./access";
 import { capital, clock, duration } from "./format";
@@ -170,9 +170,9 @@ export function App(): JSX.Element {
 function Shell(): JSX.Element {
   useShortcuts();
   useSamples();
-  // Links in a dialog lead away from it.
+  // Links in a dialog lead away from it. A later effect would close a dialog that the user has opened since.
   const path = place.value.path;
-  useEffect(closeDialog, [path]);
+  useLayoutEffect(closeDialog, [path]);
   const isOld = link.value === "lost";
   return (
     <>
