@@ -115,7 +115,7 @@ async fn a_bound_worker_gets_no_other_queue() {
 /// Each request names the other queue, or one of its tasks.
 #[tokio::test]
 async fn no_route_reaches_another_queue() {
-    // One server would throttle the address after so many refusals.
+    // The refusals of both tokens together would make one server throttle the address.
     for token in ["publish", "subscribe"] {
         try_all_routes(token).await;
     }
