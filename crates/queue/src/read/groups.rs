@@ -84,7 +84,7 @@ impl Grouping {
         loop {
             let again = looks.iter_mut().map(|(shard, look)| (*shard, &mut **look)).collect();
             let reached = self.listing.read(again, has_time)?;
-            for task in std::mem::take(&mut self.listing.found) {
+            for task in self.listing.take_page() {
                 self.add(&task);
             }
             if reached != Reached::Full {

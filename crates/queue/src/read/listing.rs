@@ -188,6 +188,12 @@ impl Listing {
         })
     }
 
+    /// Returns the tasks found, and makes room for the next page.
+    pub(super) fn take_page(&mut self) -> Vec<TaskView> {
+        self.bytes = 0;
+        std::mem::take(&mut self.found)
+    }
+
     fn is_full(&self) -> bool {
         let waiting = self.waiting.as_ref().map_or(0, |waiting| waiting.found.len());
         self.found.len() + waiting >= self.search.limit || self.bytes >= self.bytes_max

@@ -1,15 +1,21 @@
 //! The type and the stack trace of an error belong to its message: they stay and end with it, within their limits.
 
+use std::cell::Cell;
+
 use base::Millis;
+use base::rowstore::StoreLook;
 use queue::artifacts::Artifact;
 use queue::failure::{ErrorDetails, Failure, HISTORY_STACK_BYTES_MAX, STACK_BYTES_MAX};
+use queue::groups::Grouping;
 use queue::history::{HistoryKind, REASON_BYTES_MAX, entries};
+use queue::listing::{PAGE_BYTES_MAX, Reached};
 use queue::op::{Create, End, LeaseRef, Redrive};
 use queue::outcome::Grant;
+use queue::search::Filter;
 use queue::version::V0_4;
 use queue::{Op, Outcome, State, TaskView, codec};
 
-use crate::support::{Shard, claim, lease};
+use crate::support::{INFO, Shard, claim, lease};
 
 const DETAILS: ErrorDetails<'static> = ErrorDetails { kind: "KeyError", stack: "Traceback\n  File \"job.py\"" };
 
@@ -173,4 +179,23 @@ fn the_history_keeps_both_ends_of_a_long_message() {
         reasons[1].len() <= REASON_BYTES_MAX && reasons[1].starts_with("Trace") && reasons[1].ends_with("KeyError")
     );
     assert_eq!((&*task.error, &task.options), (&*message, &None));
+}
+
+/// Goal: a group counts all its tasks, also if their stacks fill more than a page of a list.
+#[test]
+fn a_grouping_reads_beyond_one_page() {
+    let (mut shard, stack) = (Shard::new(1_767_225_600_000), "x".repeat(STACK_BYTES_MAX));
+    let count = PAGE_BYTES_MAX / STACK_BYTES_MAX + 2;
+    for _ in 0..count {
+        shard.apply(&Op::Create(Create::new("acme", "mail", b"1")));
+        let grant = claim(&mut shard, "w").expect("it is ready");
+        report(&mut shard, &lease(&grant).end(End::fail(None, "no card")), ErrorDetails { stack: &stack, ..DETAILS });
+    }
+    shard.restart();
+    let mut grouping = Grouping::new(Filter { states: [State::Failed].into(), ..Filter::of(&"acme".into()) });
+    let mut look = StoreLook { store: &shard.store, schema: queue::schema() };
+    let calls = Cell::new(0);
+    let reached = grouping.read(vec![(INFO.shard, &mut look)], &|| calls.replace(calls.get() + 1) < count);
+    assert_eq!(reached.expect("the rows are valid"), Reached::End);
+    assert_eq!(grouping.most_frequent(1).0[0].1.count, count as u64);
 }
