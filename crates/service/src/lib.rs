@@ -26,6 +26,7 @@ pub mod tasks;
 // The way to the replicated state.
 pub mod epochs;
 pub mod find;
+mod holds;
 pub mod lookup;
 pub mod multi_submit;
 pub mod operations;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
 use queue::admission::{ShardUsage, Storage};
-use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located};
+use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located, RoomLimit};
 use queue::bulk::Operation;
 use queue::history::Terms;
 use queue::outbox::{Dispatch, Mark};
@@ -209,6 +209,14 @@ pub fn batch(of: BatchOf) -> Question<Located> {
 pub fn held_task(batch: BatchId, number: u32) -> Question<Option<Arc<[u8]>>> {
     Question::new(Query::HeldTask(batch, number), |answer| match answer {
         Answer::HeldTask(creation) => Some(creation),
+        _ => None,
+    })
+}
+
+/// Reads the limit that leaves no room for a task in a queue.
+pub fn reached_limit(tenant: Arc<str>, command: Arc<str>) -> Question<Option<RoomLimit>> {
+    Question::new(Query::ReachedLimit { tenant, command }, |answer| match answer {
+        Answer::ReachedLimit(limit) => Some(limit),
         _ => None,
     })
 }

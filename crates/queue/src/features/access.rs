@@ -7,7 +7,7 @@ use base::{Index, ScheduleTime};
 use crate::format::events::EventBuffer;
 use crate::rules::annotate::Annotation;
 use crate::rules::edit::{Saved, edit_delayed};
-use crate::rules::limits::{check_limits, is_full};
+use crate::rules::limits::{is_full, reached_limit};
 use crate::rules::{annotate, cancel, create, delete, redrive};
 use crate::task::context::{Context, TaskObserver};
 use crate::task::store::TaskStore;
@@ -140,11 +140,7 @@ impl<'a> QueueRoom<'a> {
 
     /// Returns the limit that refuses a new task of a queue.
     pub(super) fn reached_limit(self, queue: u32) -> Option<RoomLimit> {
-        check_limits(self.store, queue).err().map(|rejection| match rejection {
-            Rejection::TaskQuota { .. } => RoomLimit::Tasks,
-            Rejection::ByteQuota { .. } => RoomLimit::Bytes,
-            _ => RoomLimit::Pending,
-        })
+        reached_limit(self.store, queue)
     }
 
     pub(super) fn is_full(self, queue: u32) -> bool {

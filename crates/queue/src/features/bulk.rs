@@ -17,7 +17,7 @@ use crate::format::fields::put_or_delete;
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::OPERATIONS;
 use crate::format::{bulk, codec};
-use crate::rules::redrive::limit_of;
+use crate::rules::limits::limit_of;
 use crate::state::ids::TaskIds;
 use crate::task::context::{Context, TaskObserver};
 use crate::types::bulk::{

@@ -11,6 +11,7 @@ use crate::format::codec;
 use crate::read::capacity::Capacity;
 use crate::read::stats::{ages, changed_queues, holdings, page, stats};
 use crate::rules::lease::leased_slot;
+use crate::rules::limits::reached_limit;
 use crate::state::task::{Lease, Slot, Task};
 use crate::state::wait_keys::change_of;
 use crate::task::store::TaskStore;
@@ -116,6 +117,9 @@ pub(crate) fn answer(
             (Answer::Batch(located), wait)
         }
         Query::HeldTask(batch, number) => (Answer::HeldTask(held.creation(*batch, *number)), None),
+        Query::ReachedLimit { tenant, command } => {
+            (Answer::ReachedLimit(store.queue_id(tenant, command).and_then(|queue| reached_limit(store, queue))), None)
+        }
         Query::BatchRow(row) => (Answer::BatchRow(batches.unsaved(*row)), None),
         Query::BatchRequest(id, key) => (Answer::BatchRequest(batches.has_request(id, key)), None),
         Query::BatchDuties => (Answer::BatchDuties(batches.duties(store.entry().index, now)), None),

@@ -2,6 +2,7 @@
 //! to spare the log.
 
 use crate::task::store::TaskStore;
+use crate::types::batches::RoomLimit;
 use crate::types::create::Create;
 use crate::types::rejection::Rejection;
 
@@ -9,6 +10,21 @@ use crate::types::rejection::Rejection;
 /// queue after an attempt is never refused.
 pub(crate) fn check_limits(store: &TaskStore, queue: u32) -> Result<(), Rejection> {
     if is_full(store, queue) { Err(Rejection::QueueFull) } else { store.check_quota(queue) }
+}
+
+/// Returns the limit that refuses a new task of a queue.
+pub(crate) fn reached_limit(store: &TaskStore, queue: u32) -> Option<RoomLimit> {
+    check_limits(store, queue).err().and_then(limit_of)
+}
+
+/// Returns the limit, if a task was rejected for lack of room.
+pub(crate) fn limit_of(rejection: Rejection) -> Option<RoomLimit> {
+    match rejection {
+        Rejection::QueueFull => Some(RoomLimit::Pending),
+        Rejection::TaskQuota { .. } => Some(RoomLimit::Tasks),
+        Rejection::ByteQuota { .. } => Some(RoomLimit::Bytes),
+        _ => None,
+    }
 }
 
 /// Returns whether a queue has its maximum of ready and delayed tasks.

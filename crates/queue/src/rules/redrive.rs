@@ -5,7 +5,7 @@ use base::Millis;
 use crate::format::history::History;
 use crate::format::record;
 use crate::rules::create::{UNPLACED, admit};
-use crate::rules::limits::check_limits;
+use crate::rules::limits::{check_limits, reached_limit};
 use crate::state::dirty::SaveState;
 use crate::state::ended::Redrivable;
 use crate::state::extras::Extras;
@@ -15,7 +15,6 @@ use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::idempotency::Duplicate;
 use crate::task::store::TaskStore;
-use crate::types::batches::RoomLimit;
 use crate::types::bulk::Hold;
 use crate::types::create::Create;
 use crate::types::failure::live_stack_bytes_max;
@@ -79,18 +78,8 @@ pub(crate) fn redrive(
 /// Returns the limit that keeps an ended task out of its queue now.
 pub(crate) fn hold_of(store: &TaskStore, task: TaskKey) -> Option<Hold> {
     let name = &store.ended().redrivable.get(&task.0)?.queue;
-    let rejection = check_limits(store, store.queue_id(&name.tenant, &name.command)?).err()?;
-    Some(Hold { command: name.command.to_string(), limit: limit_of(rejection)?.name().into() })
-}
-
-/// Returns the limit, if a task was rejected for lack of room.
-pub(crate) fn limit_of(rejection: Rejection) -> Option<RoomLimit> {
-    match rejection {
-        Rejection::QueueFull => Some(RoomLimit::Pending),
-        Rejection::TaskQuota { .. } => Some(RoomLimit::Tasks),
-        Rejection::ByteQuota { .. } => Some(RoomLimit::Bytes),
-        _ => None,
-    }
+    let limit = reached_limit(store, store.queue_id(&name.tenant, &name.command)?)?;
+    Some(Hold { command: name.command.to_string(), limit: limit.name().into() })
 }
 
 /// Checks that the record of a redrive is current, and opens the task's queue.

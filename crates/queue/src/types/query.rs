@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Index, Millis, ScheduleTime};
 
 use crate::types::admission::{ShardUsage, Storage};
-use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located};
+use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located, RoomLimit};
 use crate::types::bulk::Operation;
 use crate::types::callbacks::{CallbackPage, CallbacksOf};
 use crate::types::history::Terms;
@@ -169,6 +169,13 @@ pub enum Query {
     BatchRow(BatchRow),
     /// Returns the task with this number in its batch, if it waits for room in a queue of this shard.
     HeldTask(BatchId, u32),
+    /// Returns the limit that leaves no room for a task in a queue.
+    ReachedLimit {
+        /// The tenant.
+        tenant: Arc<str>,
+        /// The queue.
+        command: Arc<str>,
+    },
     /// Returns whether a batch in memory has received tasks from the request with this key.
     BatchRequest(BatchId, [u8; 16]),
     /// Returns what the leader must do for the shard's batches.
@@ -278,6 +285,8 @@ pub enum Answer {
     BatchRow(Option<Arc<[u8]>>),
     /// The encoded creation of a held task.
     HeldTask(Option<Arc<[u8]>>),
+    /// The limit that a queue or its tenant has reached.
+    ReachedLimit(Option<RoomLimit>),
     /// Whether a batch knows a request.
     BatchRequest(bool),
     /// What the leader must do for batches.

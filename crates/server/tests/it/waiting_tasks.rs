@@ -64,6 +64,29 @@ async fn a_waiting_task_is_read_and_found() {
     server.stop().await;
 }
 
+/// Goal: when one limit is raised and another one applies, all reads name the second.
+#[tokio::test]
+async fn held_tasks_name_the_present_limit() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut settings = settings_in(&directory.path().join("data"));
+    settings.node.shards = 1;
+    let server = Running::start(settings).await;
+    let client = server.client();
+    client.send("PATCH", "/v1/codeq/admin/topics/one", Some(br#"{"limits": {"maxPending": 1}}"#)).await.expect(201);
+    let tasks = vec![json!({"command": "one", "payload": 0}); 3];
+    let batch = client.post("/batches", json!({"tasks": tasks})).await.expect(201);
+    let id = text(&batch, "batchId");
+    client.send("PUT", "/v1/codeq/tenants/default/quota", Some(br#"{"maxTasks": 1}"#)).await.expect(200);
+    client.send("PATCH", "/v1/codeq/admin/topics/one", Some(br#"{"limits": {"maxPending": 9}}"#)).await.expect(200);
+    assert_eq!(client.task(&format!("{id}.2")).await["waiting"]["limit"], "maxTasks");
+    assert_eq!(page(&client, "state=WAITING").await["tasks"][1]["waiting"]["limit"], "maxTasks");
+    let read = client.get(&format!("/v1/codeq/batches/{id}")).await.expect(200);
+    assert_eq!(read["heldBy"], json!([{"command": "one", "limit": "maxTasks", "tasks": 2}]));
+    let members = client.get(&format!("/v1/codeq/batches/{id}/tasks")).await.expect(200);
+    assert_eq!(members["tasks"][2]["heldBy"], "maxTasks");
+    server.stop().await;
+}
+
 /// Goal: an added task names its parent. The list of a batch examines no task of others, with few and with many child
 /// batches.
 #[tokio::test]

@@ -13,6 +13,7 @@ use queue::{State, TaskView};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::filter::FilterBuilder;
+use crate::holds::Holds;
 use crate::lists::checkpoints::search;
 use crate::lists::family::family;
 use crate::lists::waiting::{Cursor, NamedStates, waiting_to_api};
@@ -120,8 +121,13 @@ impl Lists {
             // From here on the filter only selects shards, and any of them can be the home of a batch.
             filter.commands = None;
         }
+        let mut found = search(&self.shards, &reading, &filter, listing, Some(&self.rooms.responses)).await?;
+        let mut holds = Holds::new(&self.shards);
+        for waiting in &mut found.value.waiting.found {
+            holds.update_part(&waiting.task.tenant, &mut waiting.part).await;
+        }
         let preview = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).chars().take(PREVIEW_CHARS).collect();
-        Ok(search(&self.shards, &reading, &filter, listing, Some(&self.rooms.responses)).await?.map(|found| {
+        Ok(found.map(|found| {
             let next = Cursor { places: found.places, waiting: found.waiting.place };
             FoundTasks {
                 tasks: found.tasks,

@@ -12,6 +12,7 @@ use queue::listing::{Reference, Surroundings, WaitingTask};
 use crate::batches::stored;
 use crate::caller::Caller;
 use crate::error::{LegacyErrorText, damaged, task_not_found, unavailable};
+use crate::holds::Holds;
 use crate::reading::{Consistency, Observed, ReadOptions, Reading};
 use crate::tasks::service::{Tasks, WAIT_MAX};
 use crate::waiting::WaitTarget;
@@ -123,8 +124,9 @@ impl Tasks {
         let outermost = lists::outermost(&self.shards, batch, reading.freshness(home_of(&batch.id))).await?;
         let ancestors = outermost.as_slice();
         let around = Surroundings { batch: batch.id, ancestors, created_at: batch.created_at, parent };
-        let waiting = around.task(part, &definition).map_err(|_| Box::new(damaged()))?;
+        let mut waiting = around.task(part, &definition).map_err(|_| Box::new(damaged()))?;
         sight::check_task_or_batch(&self.shards, &self.batch_queues, caller, &waiting.task).await?;
+        Holds::new(&self.shards).update_part(&batch.tenant, &mut waiting.part).await;
         Ok(Some(waiting))
     }
 }
