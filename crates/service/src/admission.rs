@@ -57,7 +57,7 @@ impl Admission {
         *self.usage.lock() = usage;
     }
 
-    /// Returns the pressure, if there is any.
+    /// Returns the pressure, if there is any, without the allowance of a tenant.
     pub fn pressure(&self) -> Option<Pressure> {
         let node = &self.node;
         let is_exhausted = || node.memory_used() > node.memory_budget().map(|budget| budget / 100 * EXHAUSTED_PERCENT);
@@ -66,10 +66,7 @@ impl Admission {
             Some(_) if is_exhausted() => Memory::Exhausted,
             Some(_) => Memory::Short,
         };
-        let disk_spare = node.lacks_room().map(|_| {
-            let total = node.disk_space().map_or(0, |(_, total)| total);
-            self.allowance.lock().left(Instant::now(), node.unreserved_disk_space(), total)
-        });
+        let disk_spare = node.lacks_room().map(|_| 0);
         Some(Pressure { memory, disk_spare, ..Pressure::default() }).filter(|pressure| *pressure != Pressure::default())
     }
 
@@ -78,14 +75,30 @@ impl Admission {
         Refusal::under(&self.pressure()?, demand)
     }
 
-    /// Takes the room for a demand from `pressure` and from later requests, or returns its refusal.
-    pub(crate) fn take(&self, pressure: &mut Pressure, demand: Demand) -> Option<Refusal> {
-        let refusal = Refusal::under(pressure, demand);
-        if let (None, Some(spare)) = (refusal, &mut pressure.disk_spare) {
-            *spare -= demand.unreserved_bytes();
-            self.allowance.lock().spend(demand.unreserved_bytes());
+    /// Like [`Admission::refusal`], for a demand that can use the allowance of its tenant. It takes no room.
+    pub(crate) fn refusal_for(&self, tenant: &str, demand: Demand) -> Option<Refusal> {
+        let pressure = self.pressure()?;
+        let disk_spare = pressure.disk_spare.map(|_| self.left(&mut self.allowance.lock(), tenant));
+        Refusal::under(&Pressure { disk_spare, ..pressure }, demand)
+    }
+
+    /// Takes the room for a demand from the allowance of its tenant, or returns its refusal.
+    pub(crate) fn take(&self, pressure: &Pressure, tenant: &str, demand: Demand) -> Option<Refusal> {
+        if pressure.disk_spare.is_none() || demand.unreserved_bytes() == 0 {
+            return Refusal::under(pressure, demand);
+        }
+        let mut allowance = self.allowance.lock();
+        let disk_spare = Some(self.left(&mut allowance, tenant));
+        let refusal = Refusal::under(&Pressure { disk_spare, ..*pressure }, demand);
+        if refusal.is_none() {
+            allowance.spend(tenant, demand.unreserved_bytes());
         }
         refusal
+    }
+
+    fn left(&self, allowance: &mut Allowance, tenant: &str) -> u64 {
+        let total = self.node.disk_space().map_or(0, |(_, total)| total);
+        allowance.left(tenant, Instant::now(), self.node.unreserved_disk_space(), total)
     }
 
     /// Says what is full.
@@ -100,6 +113,7 @@ impl Admission {
 
     /// Returns the problem for the client.
     pub(crate) fn problem(&self, Refusal { demand, shortage }: Refusal) -> Box<Problem> {
+        let mut cleanup = "";
         let (advice, retry_after) = match shortage {
             Shortage::Limit(rejection) => return rejected(&rejection, LegacyErrorText::Tasks, None),
             Shortage::Memory if self.node.is_bloated() => ("retry at another node".into(), 1_000),
@@ -110,13 +124,17 @@ impl Admission {
             Shortage::Disk => {
                 let used = self.node.disk_space().map_or(0, |(free, total)| total.saturating_sub(free));
                 let advice = self.advice(used, |footprint| footprint.disk);
+                // Also if live tasks take the most: workers cannot end them while their results are refused.
+                if advice.is_some() {
+                    cleanup = " (retry after `codeq task cleanup --older-than 0s`)";
+                }
                 (advice.unwrap_or("other files use most of it; delete some, or enlarge the disk".into()), 5_000)
             }
         };
         let refused = match demand {
-            Demand::EndsTask(bytes) | Demand::GrowsTask(bytes) => format!(
-                ", and has no room for these {bytes} bytes now (retry after `codeq task cleanup --older-than 0s`)"
-            ),
+            Demand::EndsTask(bytes) | Demand::GrowsTask(bytes) => {
+                format!(", and has no room for these {bytes} bytes now{cleanup}")
+            }
             _ => String::new(),
         };
         let detail = format!("{}{refused}: {advice}", self.cause(shortage));

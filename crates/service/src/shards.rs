@@ -158,11 +158,12 @@ impl Shards {
         shard: ShardId,
         operations: &Operations,
     ) -> Option<impl Future<Output = Vec<ApiResult<()>>> + use<>> {
-        let mut pressure = self.admission.pressure()?;
+        let pressure = self.admission.pressure()?;
         let (mut refusals, mut doubtful) = (Vec::new(), Vec::new());
         for bytes in operations.iter() {
             let op = codec::decode(bytes).ok();
-            let refusal = op.as_ref().and_then(|op| self.admission.take(&mut pressure, op.demand()));
+            let tenant = codec::tenant(bytes).unwrap_or_default();
+            let refusal = op.as_ref().and_then(|op| self.admission.take(&pressure, tenant, op.demand()));
             let can_repeat = refusal.is_some() && op.is_some_and(|op| op.can_repeat());
             doubtful.extend(can_repeat.then(|| bytes.into()));
             refusals.push((refusal, can_repeat));

@@ -402,7 +402,7 @@ fn decode_kinds<'a>(bytes: &'a [u8], kinds: &[u8]) -> Option<Op<'a>> {
 }
 
 /// Returns the tenant of an operation. Those of the server itself have none.
-pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
+pub fn tenant(bytes: &[u8]) -> Option<&str> {
     let mut reader = Reader::new(bytes);
     let r = &mut reader;
     match r.u8().ok()? {

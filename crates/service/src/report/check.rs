@@ -140,8 +140,14 @@ impl ReportChecks {
         warnings: &Warnings,
     ) -> ApiResult<Proposal<'a, T>> {
         let delay = self.retry_delay(delay)?;
-        let (reason, details) =
-            KeptDetails::of_failure(&self.shards, ("reason", reason), details, |_| Demand::Stores, warnings);
+        let (reason, details) = KeptDetails::of_failure(
+            &self.shards,
+            lease.tenant,
+            ("reason", reason),
+            details,
+            |_| Demand::Stores,
+            warnings,
+        );
         let end = End::Retry { delay, failure: details.failure(&reason) };
         Ok(operations::end_attempt(lease, self.shards.versions().fit(end, warnings)).into_owned())
     }
@@ -200,7 +206,7 @@ impl ReportChecks {
             return Ok(ValidResult { proposal, result, artifacts, details });
         }
         let (error, details) =
-            KeptDetails::of_failure(&self.shards, ("error", error), details, Demand::EndsTask, warnings);
+            KeptDetails::of_failure(&self.shards, held.tenant, ("error", error), details, Demand::EndsTask, warnings);
         let end = End::Fail { result, failure: details.failure(&error), artifacts: logged.collect() };
         let end = self.shards.versions().fit(end, warnings);
         let has_details = end.failure().is_some_and(|failure| failure.details.is_some());

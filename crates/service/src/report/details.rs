@@ -23,6 +23,7 @@ impl<'a> KeptDetails<'a> {
     /// shrink to what the task has reserved.
     pub(super) fn of_failure(
         shards: &Shards,
+        tenant: &str,
         (field, message): (&'static str, &'a str),
         sent: ErrorDetails<'a>,
         demand: fn(usize) -> Demand,
@@ -34,7 +35,7 @@ impl<'a> KeptDetails<'a> {
         let kind = &sent.kind[..sent.kind.floor_char_boundary(TYPE_BYTES_MAX)];
         let stack = cut_middle(sent.stack, STACK_BYTES_MAX);
         let (admission, demand) = (shards.admission(), demand(message.len() + stack.len()));
-        let Some(refusal) = admission.pressure().and_then(|mut pressure| admission.take(&mut pressure, demand)) else {
+        let Some(refusal) = admission.pressure().and_then(|pressure| admission.take(&pressure, tenant, demand)) else {
             return (message.into(), KeptDetails { kind, stack });
         };
         let cause = admission.cause(refusal.shortage);
