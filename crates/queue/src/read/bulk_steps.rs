@@ -3,6 +3,9 @@
 //!
 //! A step of a redrive does not end between two tasks with the same ordering key, because a newer task of that key
 //! could start before the next step. For this, the leader looks as far ahead as a step can be long.
+//!
+//! Beyond that, a newer live task can start between two steps. Holding it back would stall the operation for good if
+//! such tasks fill the queue or the quota for which it waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

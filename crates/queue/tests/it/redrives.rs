@@ -189,18 +189,20 @@ fn a_slow_redrive_keeps_the_order() {
     assert_eq!(operation(shard).state, BulkState::Succeeded);
 }
 
-/// Goal: a step stays bounded, however many tasks a key has.
+/// Goal: a step stays bounded, however many tasks a key has. They keep their order across the steps.
 #[test]
 fn a_step_returns_at_most_500_tasks_of_a_key() {
     let shard = &mut Shard::new(START);
-    for _ in 0..501 {
-        cancelled(shard, ORDERED);
+    let ids: Vec<TaskId> = (0..502).map(|_| create(shard, ORDERED)).collect();
+    for id in ids[..501].iter().rev() {
+        cancel(shard, *id);
     }
     let plan = begin(shard, 1);
     for changed in [500, 501] {
         assert!(step(shard, &plan));
         assert_eq!(operation(shard).changed, changed);
     }
+    assert_eq!(work(shard), ids);
 }
 
 /// Goal: a full queue loses no task of a redrive, counts none twice, and costs no entries.
