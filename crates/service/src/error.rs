@@ -144,8 +144,9 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::InvalidDependency, detail).field(format!("tasks[{place}].dependsOn"))
         }
         Rejection::DuplicateName { place } => {
-            Problem::new(Code::InvalidDependency, "another task of the batch has this name")
-                .field(format!("tasks[{place}].name"))
+            let detail = "another task of the batch has this name; if an earlier attempt has added it with other \
+                          content, fail the adding task and run `codeq batch rerun`, which replaces its children";
+            Problem::new(Code::InvalidDependency, detail).field(format!("tasks[{place}].name"))
         }
         Rejection::BatchConflict => {
             let detail =

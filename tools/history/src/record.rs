@@ -654,14 +654,16 @@ pub struct AddTasks {
 /// What identifies the children in a request of a running task.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Recognition {
+    /// The task.
+    pub task: Option<Task>,
     /// The run of the task in its batch.
     pub run: u32,
     /// Identifies the attempt of the task.
     pub attempt: u64,
     /// The identities of the tasks in their order. Empty if only the key of the request counts.
     pub tasks: Vec<Identity>,
-    /// A task is new if another request of this attempt has the same identity.
-    pub keeps_equals: bool,
+    /// The places of the tasks that match any equal one for which no other request of this attempt has asked.
+    pub unnumbered: Vec<u32>,
     /// The identity of the child batch.
     pub batch: Option<Identity>,
     /// For a child batch that is recognised by its content and not by a key: the digest of all but its tasks.

@@ -36,7 +36,9 @@ pub fn identify_children(request: &mut AddTasks<'_>, run: u32, choice: u64) {
         };
         recognition.attempt = attempt;
         recognition.tasks = (0_u64..).zip(contents).map(identity).collect();
-        recognition.keeps_equals = form == 1 && !request.is_new;
+        if form == 1 && !request.is_new {
+            recognition.unnumbered = (0..recognition.tasks.len() as u32).collect();
+        }
         recognition.batch = request.is_new.then_some(batch);
     }
     request.recognition = Some(Box::new(recognition));

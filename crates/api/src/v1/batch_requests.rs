@@ -32,7 +32,8 @@ json_object! {
         #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
         key: Text<'a> = "key",
         /// Only for the children of a task. The number of equal tasks before this one, for a list that takes several
-        /// requests. The default counts those in this request.
+        /// requests. The default counts those in this request, or in the attempt if the request has no key and no
+        /// occurrence.
         #[schemars(range(min = 0))]
         occurrence: Int = "occurrence",
     }

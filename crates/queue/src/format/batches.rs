@@ -106,11 +106,13 @@ impl Identity {
 
 impl Recognition {
     fn encode(&self, bytes: &mut Vec<u8>) {
+        put_maybe_id(self.task.as_ref(), bytes);
         bytes.put_varint(self.run.into());
         bytes.put_u64(self.attempt);
         bytes.put_varint(self.tasks.len() as u64);
         self.tasks.iter().for_each(|task| task.encode(bytes));
-        put_flag(self.keeps_equals, bytes);
+        bytes.put_varint(self.unnumbered.len() as u64);
+        self.unnumbered.iter().for_each(|place| bytes.put_varint(u64::from(*place)));
         match &self.batch {
             None => bytes.put_u8(0),
             Some(ChildMatch::Key(identity)) => {
@@ -127,10 +129,11 @@ impl Recognition {
 
     fn decode(r: &mut Reader<'_>) -> Result<Recognition, Malformed> {
         Ok(Recognition {
+            task: maybe_id(r)?,
             run: r.narrow()?,
             attempt: r.u64()?,
             tasks: list(r, Identity::decode)?,
-            keeps_equals: flag(r)?,
+            unnumbered: list(r, Reader::narrow::<u32>)?,
             batch: match r.u8()? {
                 0 => None,
                 1 => Some(ChildMatch::Key(Identity::decode(r)?)),

@@ -91,7 +91,7 @@ impl Surroundings<'_> {
             id: batch_text(&self.batch).into(),
             number: part.number,
             ancestors: self.ancestors.iter().map(|id| batch_text(id).into()).collect(),
-            parent: self.parent.map(|parent| parent.to_string().into()),
+            parent: self.parent.or(part.batch_added_by).map(|parent| parent.to_string().into()),
             ..BatchPart::default()
         }));
         ScannedTask {

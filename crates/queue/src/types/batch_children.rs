@@ -1,17 +1,21 @@
 //! How a batch recognises the children that an earlier request of the same task has added.
 
+use crate::types::id::TaskId;
+
 /// What identifies the children in a request of a running task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recognition {
+    /// The task, which its children name as their parent.
+    pub task: Option<TaskId>,
     /// The run of the task in its batch.
     pub run: u32,
     /// A digest that differs between the attempts of the task.
     pub attempt: u64,
     /// The identities of the tasks in their order, without callback tasks. Empty if only the key of the request counts.
     pub tasks: Vec<Identity>,
-    /// A task is new if another request of this attempt has the same identity, because the client has not numbered its
-    /// equal tasks. The requests can be parts of one list.
-    pub keeps_equals: bool,
+    /// The places of the tasks that the client has neither numbered nor given a key. Each matches any task with its
+    /// content for which no other request of this attempt has asked.
+    pub unnumbered: Vec<u32>,
     /// How to find the child batch. `None` for tasks, or if only the key of the request counts.
     pub batch: Option<ChildMatch>,
 }

@@ -256,7 +256,7 @@ pub enum Standing {
     Counted,
     /// `ifFailed` has cancelled it. It waits again when that failure is gone.
     Blocked,
-    /// It runs with inputs that have changed. When it has ended, it waits again.
+    /// Its inputs have changed, so it is being cancelled. When it has ended, it waits again.
     Outdated,
     /// Its inputs have changed, but the batch lacks its definition. It counts as a failure.
     Lost,
@@ -290,7 +290,7 @@ pub enum Addition {
     Done {
         /// The batch that has the tasks.
         id: BatchId,
-        /// A key belongs to other content, so that some of the request had no effect.
+        /// Some of the request had no effect: a key belongs to other content, or the child batch cannot change.
         has_discarded: bool,
     },
     /// Nothing has changed. This child batch must wake first, because it may be the one in the request.
@@ -523,6 +523,8 @@ pub struct PartView {
     pub shard: ShardId,
     /// The number of the task that has added it.
     pub parent: Option<u32>,
+    /// The task that has added its child batch. Unknown in the further pages of a closed batch.
+    pub batch_added_by: Option<TaskId>,
     /// Whether it is the first of a request that a task has sent before version 0.5.
     pub has_unknown_parent: bool,
     /// The number of its earlier runs.

@@ -6,10 +6,10 @@ use queue::admission::Occupant;
 use queue::batches::IfFailed::{Cancel, Run, Wait};
 use queue::batches::record::Found;
 use queue::batches::{
-    AddTasks, Addition, BatchLimits, BatchOp, BatchState, ChildMatch, HOLDS_SHOWN_MAX, Held, Identity, NewPart,
+    AddTasks, Addition, BatchLimits, BatchOp, BatchState, ChildMatch, HOLDS_SHOWN_MAX, Held, Identity, NewPart, Parent,
     PartRun, Recognition, RedriveBar, Rerun, RoomLimit, Standing, When, redrive_bar,
 };
-use queue::op::Create;
+use queue::op::{Create, End};
 use queue::outcome::Grant;
 use queue::{Answer, Op, Outcome, Query, Rejection, State, TaskId};
 
@@ -17,7 +17,7 @@ use crate::batch_steps::{
     add, adopted, callback, complete, create, current, duties, fail, id, pass, redrive, request, rows, send, task,
     view, whole, with_record,
 };
-use crate::support::{Shard, claim};
+use crate::support::{Shard, claim, lease};
 use crate::workflows::{after, after_all, catch_up, children, finish, state, states};
 
 const RUNS: Option<State> = Some(State::Ready);
@@ -90,6 +90,20 @@ fn an_outdated_run_is_discarded_with_its_children() {
     finish(&mut shard, &again);
     complete(&mut shard, "1");
     assert_eq!((state(&shard, 1), view(&shard, 1).unwrap().counts.completed), (BatchState::Succeeded, 3));
+}
+
+/// Goal: a task in its queue does not run with inputs that are known to be outdated.
+#[test]
+fn an_outdated_task_leaves_its_queue() {
+    let mut shard = current();
+    create(&mut shard, 1, vec![task("a", &[]), after("b", "a", Run)]);
+    let failed = fail(&mut shard);
+    redrive(&mut shard, failed);
+    send(&mut shard);
+    assert_eq!(states(&shard, 1), [RUNS, None]);
+    complete(&mut shard, "5");
+    let again = claim(&mut shard, "w").unwrap();
+    assert_eq!(shard.inputs(&again.task), vec![Some("5".into())]);
 }
 
 /// Goal: a replica that restarts after each step of a rerun passes through the same states as one that does not.
@@ -228,6 +242,113 @@ fn a_later_attempt_extends_its_child_batch() {
     (0..2).for_each(|_| drop(complete(&mut shard, "1")));
     assert_eq!(states(&shard, 1), [RUNS, DONE]);
     assert_eq!(add(&mut shard, child_batch(&parent, 2, 3)), done(13));
+}
+
+/// Goal: a later attempt neither extends nor replaces a cancelled child batch.
+#[test]
+fn a_cancelled_child_batch_stays_cancelled() {
+    let mut shard = current();
+    create(&mut shard, 1, vec![task("", &[])]);
+    let parent = claim(&mut shard, "w").unwrap();
+    add(&mut shard, child_batch(&parent, 1, 1));
+    apply(&mut shard, BatchOp::Cancel { tenant: "acme", id: id(11) });
+    let discarded = Outcome::Added(Addition::Done { id: id(11), has_discarded: true });
+    assert_eq!(add(&mut shard, child_batch(&parent, 2, 2)), discarded);
+    assert_eq!(states(&shard, 1), [RUNS, CANCELLED]);
+}
+
+/// Goal: a request is compared with four child batches that share a task with it, and not with a fifth.
+#[test]
+fn the_search_among_overlapping_child_batches_is_bounded() {
+    for (others, receiver) in [(3_u8, 14), (4, 19)] {
+        let mut shard = current();
+        create(&mut shard, 1, vec![task("", &[])]);
+        let parent = claim(&mut shard, "w").unwrap();
+        let mut ask = |attempt: u64, number: u8, contents: &[u8]| {
+            let mut request = child_batch(&parent, attempt, number);
+            request.tasks = vec![task("", &[]); contents.len()];
+            request.recognition.as_mut().unwrap().tasks =
+                contents.iter().map(|content| Identity { key: [*content; 16], content: 0 }).collect();
+            add(&mut shard, request)
+        };
+        for number in 0..others {
+            ask(1, number + 1, &[number, 50]);
+        }
+        ask(1, others + 1, &[others]);
+        let expected = Outcome::Added(Addition::Done { id: id(receiver), has_discarded: false });
+        assert_eq!(ask(2, 9, &[0, 1, 2, 3, 4]), expected);
+    }
+}
+
+/// Goal: children name their parent, although its shard has not reported it yet, and after a restart.
+#[test]
+fn children_name_their_parent() {
+    for child in [None, Some(2)] {
+        let mut shard = current();
+        create(&mut shard, 3, vec![task("", &[])]);
+        let stand_in = claim(&mut shard, "w").unwrap();
+        let unsent = request(&shard, 1, vec![task("", &[])]);
+        shard.apply(&Op::Batch(BatchOp::Add(unsent)));
+        let request = AddTasks {
+            id: id(child.unwrap_or(1)),
+            parent: Some(Parent { batch: id(1), number: 0 }),
+            recognition: Some(Box::new(Recognition { task: Some(stand_in.task.id), ..Recognition::default() })),
+            ..children(&stand_in, 1, child, vec![task("a", &[]), task("", &["a"])])
+        };
+        add(&mut shard, request);
+        shard.restart();
+        // The real task of the parent. If the batch knows the stand-in, it has cancelled that task.
+        if child.is_some() {
+            complete(&mut shard, "1");
+        }
+        for _ in 0..2 {
+            let grant = complete(&mut shard, "1");
+            let part = grant.task.options.as_ref().and_then(|options| options.batch.as_deref()).unwrap();
+            assert_eq!(part.parent.as_deref(), Some(stand_in.task.id.to_string().as_str()));
+        }
+    }
+}
+
+/// Goal: child batches do not expire before their parent. After it, a finished one closes, a failed one can expire, and
+/// no result is left.
+#[test]
+fn nested_batches_expire_from_the_outside() {
+    let mut shard = current();
+    create(&mut shard, 1, vec![task("", &[])]);
+    let parent = claim(&mut shard, "w").unwrap();
+    for child in [2_u8, 3] {
+        add(&mut shard, children(&parent, child, Some(child.into()), vec![task("a", &[])]));
+    }
+    finish(&mut shard, &parent);
+    complete(&mut shard, "1");
+    fail(&mut shard);
+    pass(&mut shard, BatchLimits::DEFAULT.kept_for);
+    for child in [2, 3] {
+        assert_eq!(with_record(&mut shard, child, true), Outcome::Rejected(Rejection::RecordChanged));
+    }
+    assert_eq!(with_record(&mut shard, 1, true), Outcome::Done);
+    assert_eq!(duties(&shard).to_wake, [id(2)]);
+    with_record(&mut shard, 2, false);
+    assert_eq!(with_record(&mut shard, 3, true), Outcome::Done);
+    shard.restart();
+    assert!((1..=3).all(|number| matches!(shard.batch(&whole(number)), Some(Found::Closed(_)))));
+    assert_eq!(rows(&shard, "batch_results"), 0);
+}
+
+/// Goal: the children of a skipped task still count, and only the skip that changes the outcome repeats `ended`.
+#[test]
+fn a_skip_keeps_the_children_of_its_task() {
+    let mut shard = current();
+    create(&mut shard, 1, vec![task("", &[]), callback(When::Ended)]);
+    let parent = claim(&mut shard, "w").unwrap();
+    add(&mut shard, children(&parent, 1, None, vec![task("", &[])]));
+    shard.apply(&lease(&parent).end(End::fail(None, "no")));
+    fail(&mut shard);
+    assert_eq!(&*complete(&mut shard, "1").task.command, "ended");
+    for (number, expected) in [(0, (BatchState::Failed, false)), (2, (BatchState::Succeeded, true))] {
+        apply(&mut shard, BatchOp::Skip { tenant: "acme", id: id(1), number });
+        assert_eq!((state(&shard, 1), claim(&mut shard, "w").is_some()), expected);
+    }
 }
 
 /// Goal: the retry of a request that version 0.4 has recorded adds nothing, and causes no warning.

@@ -52,6 +52,29 @@ async fn a_retry_adds_only_its_new_children() {
     server.stop().await;
 }
 
+/// Goal: the batch has as many equal tasks as the attempt with the most, however the attempts divide them into
+/// requests, and although each request is repeated. A letter is a task, and `k` is an `a` with a key.
+#[tokio::test]
+async fn equal_tasks_are_counted_over_an_attempt() {
+    let server = Running::open().await;
+    let client = server.client();
+    client.post("/batches", json!({"tasks": [with(task("root"), &json!({"maxAttempts": 9}))]})).await.expect(201);
+    let child = |letter: char| match letter {
+        'k' => with(task("a"), &json!({"key": "k"})),
+        _ => task(&letter.to_string()),
+    };
+    for (requests, count) in [("ax ay", 2), ("ax ayz", 2), ("aa", 2), ("az a ax", 3), ("aaa ak", 5), ("aaaaa", 6)] {
+        let root = claim(&client, "root").await;
+        for letters in requests.split(' ').chain(requests.split(' ')) {
+            let tasks: Vec<Value> = letters.chars().map(child).collect();
+            report(&client, &root, "children", json!({"tasks": tasks})).await.expect(200);
+        }
+        assert_eq!(client.depths("a").await.iter().sum::<u64>(), count, "{requests}");
+        report(&client, &root, "abandon", json!({})).await.expect(200);
+    }
+    server.stop().await;
+}
+
 /// Goal: two tasks use the same name for their children, which find their own siblings and name their parents.
 #[tokio::test]
 async fn each_task_has_its_own_names() {
@@ -88,7 +111,8 @@ async fn results_outlast_their_tasks() {
     let child = report(&client, &root, "children", json!({"batch": {"tasks": tasks}})).await.expect(200);
     report(&client, &root, "children", json!({"batch": {}})).await.expect(200);
     complete(&client, &root).await;
-    work(&client, "leaf", &json!({"n": 100})).await;
+    assert_eq!(client.task(&format!("{}.1", text(&child, "batchId"))).await["parentTaskId"], root["id"]);
+    assert_eq!(work(&client, "leaf", &json!({"n": 100})).await["parentTaskId"], root["id"]);
     let sum = format!("/v1/codeq/tasks/{}", text(&work(&client, "sum", &json!({"n": 101})).await, "id"));
     until("the batch calls back", || show(&client, &batch, ""), |shown| shown["called"][0]["taskId"].is_string()).await;
     clock.advance(Millis(2 * retention.0));

@@ -62,10 +62,13 @@ impl Change<'_> {
             match applied {
                 (position, Ok(None)) => return self.delivered(position, false).await,
                 (position, Ok(Some(Addition::Done { id, has_discarded }))) => {
-                    if has_discarded {
+                    let (position, batch) = Change { id, ..*self }.delivered(position, false).await?;
+                    if has_discarded && batch.is_cancelled {
+                        warnings.add("tasks", "the batch for these tasks is cancelled; the new ones were not added");
+                    } else if has_discarded {
                         warnings.add("key", DISCARDED);
                     }
-                    return Change { id, ..*self }.delivered(position, false).await;
+                    return Ok((position, batch));
                 }
                 (position, Ok(Some(Addition::Dormant(id)))) => wake(self.shards, id, self.at_least(position)).await?,
                 (_, Err(Rejection::RecordChanged)) => {}

@@ -6,8 +6,10 @@ use api::v1::resources::Batch;
 use api::v1::{BatchBody, ChildrenBody};
 use api::{ApiResult, Code, Problem};
 use base::Position;
+use cluster::Freshness;
 use data_encoding::HEXLOWER;
 use queue::batches::{AddTasks, Parent, Recognition, batch_id, home_of, new_id};
+use queue::history::{HistoryKind, entries};
 use queue::version::V0_5;
 use queue::{TaskView, idempotency};
 use serde_json::value::RawValue;
@@ -20,6 +22,11 @@ use crate::caller::Caller;
 use crate::checks::no_unknown_field;
 use crate::create::TraceContext;
 use crate::error::{MapField, invalid_body};
+use crate::lookup::{self, Search};
+use crate::queries;
+
+const MAY_DOUBLE: &str = "this task has started before the upgrade to version 0.5, and no earlier attempt has sent \
+                          this request; children that it has added before the upgrade are added again";
 
 impl Batches {
     /// Adds the children of `task`, whose lease the caller holds. Returns the batch that has received the tasks.
@@ -65,11 +72,8 @@ impl Batches {
         let _room = self.rooms.batches.reserve(parsed_bytes(tasks) + copied).await?;
         let id = task.id.to_string();
         let children = Children::read(&id, tasks).map_err(locate)?;
-        if children.has_keys || batch_key.is_some() {
+        if children.has_keys() || batch_key.is_some() {
             self.shards.versions().require(V0_5)?;
-        } else if let Some(member) = self.shards.node().older(V0_5).filter(|_| task.attempts > 1) {
-            let detail = format!("a request that differs from an earlier one adds all its tasks, because {member}");
-            caller.warnings.add("tasks", detail);
         }
         let request = AddTasks {
             id: parent.batch,
@@ -79,6 +83,9 @@ impl Batches {
             recognition: Some(Box::new(recognition(task, body, &children, child.as_ref()))),
             ..AddTasks::default()
         };
+        if self.may_double(task, &request).await? {
+            caller.warnings.add("tasks", MAY_DOUBLE);
+        }
         let Some(child) = child else {
             let members = parse_tasks(caller, &children.tasks())?;
             return self.add_members(caller, request, &members, trace).await;
@@ -88,6 +95,24 @@ impl Batches {
         let id = new_id(home_of(&parent.batch), request.key);
         let request = AddTasks { id, is_new: true, is_sealed: true, description, ..request };
         self.add_members(caller, request, &members, trace).await
+    }
+
+    /// Returns whether an earlier attempt may have added some of the children under the rules of version 0.4. These
+    /// record one digest for a request, and neither its sender nor its tasks.
+    async fn may_double(&self, task: &TaskView, request: &AddTasks<'_>) -> ApiResult<bool> {
+        // Every task that starts under the newer rules has this flag.
+        if task.options.as_ref().and_then(|options| options.batch.as_ref()).is_some_and(|part| part.waits_for_room) {
+            return Ok(false);
+        }
+        let change = Change { shards: &self.shards, tenant: &task.tenant, id: request.id };
+        Ok((task.attempts > 1 || self.was_redriven(task).await?) && !change.adds_nothing(request).await?)
+    }
+
+    async fn was_redriven(&self, task: &TaskView) -> ApiResult<bool> {
+        let question = queries::history(task.tenant.clone(), task.id, None);
+        let search = Search { tenant: &task.tenant, id: task.id, question, freshness: Freshness::STALE, wait: None };
+        let (_, Some(task)) = lookup::without_payload(&self.shards, &search).await? else { return Ok(false) };
+        Ok(entries(&task).unwrap_or_default().iter().any(|entry| entry.what == HistoryKind::Redriven))
     }
 }
 
@@ -99,16 +124,18 @@ fn recognition(
 ) -> Recognition {
     let run = task.options.as_ref().and_then(|options| options.batch.as_ref()).map_or(0, |part| part.run);
     let batch_key = body.batch_key.as_deref();
-    let is_marked = batch_key.is_some() || children.has_keys || children.has_occurrences;
+    let is_marked = batch_key.is_some() || children.has_keys() || children.has_occurrences;
     // Requests with different keys can have equal tasks on purpose, as the parts of a list from an SDK of 0.4 do.
     if body.key.is_some() && !is_marked {
-        return Recognition { run, ..Recognition::default() };
+        return Recognition { task: Some(task.id), run, ..Recognition::default() };
     }
     // The number of an attempt repeats after a redrive, and a lease token is optional.
     let claim = format!("{} {}", task.attempts, task.updated_at.0);
     let attempt = shortened(idempotency::scope_digest("", "attempt", body.lease_token.as_deref().unwrap_or(&claim)));
     let batch = child.map(|child| children.child_match(child, batch_key));
-    Recognition { run, attempt, tasks: children.identities.clone(), keeps_equals: !is_marked && child.is_none(), batch }
+    let counts_equals = body.key.is_none() && child.is_none() && !children.has_occurrences;
+    let unnumbered = if counts_equals { children.keyless.clone() } else { Vec::new() };
+    Recognition { task: Some(task.id), run, attempt, tasks: children.identities.clone(), unnumbered, batch }
 }
 
 fn parent_of(task: &TaskView) -> ApiResult<Parent> {

@@ -24,14 +24,15 @@ pub(super) struct Children<'a> {
     /// The tasks without `key` and `occurrence`.
     tasks: Vec<Cow<'a, RawValue>>,
     pub(super) identities: Vec<Identity>,
-    pub(super) has_keys: bool,
+    /// The places of the tasks without `key`.
+    pub(super) keyless: Vec<u32>,
     pub(super) has_occurrences: bool,
 }
 
 impl<'a> Children<'a> {
     pub(super) fn read(parent: &'a str, tasks: &[&'a RawValue]) -> ApiResult<Children<'a>> {
         let mut all =
-            Children { parent, tasks: Vec::new(), identities: Vec::new(), has_keys: false, has_occurrences: false };
+            Children { parent, tasks: Vec::new(), identities: Vec::new(), keyless: Vec::new(), has_occurrences: false };
         let (mut equals, mut keys) = (BTreeMap::new(), BTreeSet::new());
         for (index, json) in tasks.iter().copied().enumerate() {
             let identity =
@@ -65,12 +66,18 @@ impl<'a> Children<'a> {
                 format!("{} {occurrence}", HEXLOWER.encode(&content))
             }
         };
-        let identity = Identity { key: scope_digest(self.parent, "task", &name), content: shortened(content) };
-        self.has_keys |= key.is_some();
+        let whole = scope_digest(self.parent, "task", &name);
+        // A task with a key is equal to no other.
+        let identity = Identity { key: whole, content: shortened(content) ^ key.map_or(0, |_| shortened(whole)) };
+        self.keyless.extend(key.is_none().then_some(self.tasks.len() as u32));
         self.has_occurrences |= occurrence.is_some();
         self.tasks.push(task);
         self.identities.push(identity);
         Ok(identity)
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        self.keyless.len() < self.tasks.len()
     }
 
     pub(super) fn tasks(&self) -> Vec<&RawValue> {

@@ -59,16 +59,15 @@ impl Batches {
                 .await?;
         // From now on, the tasks that start after this one keep their definitions.
         submit(&change, &[own], None).await?;
-        let mut plan = RerunPlan::new(&part);
-        for _ in 0..PASSES_MAX {
-            let has_changed = self.return_definitions(&change, &mut plan).await?;
-            if !plan.needs_pass() && !has_changed {
-                let position = submit(&change, &[], Some(PartRun { number: part.number, run: part.run })).await?;
-                return Ok((position, batch_to_api(&change.delivered(position, false).await?.1)));
-            }
-            tokio::time::sleep(PASS_INTERVAL).await;
-        }
-        Err(unavailable(Unavailable::Overloaded))
+        repeat(RerunPlan::new(&part), PASS_INTERVAL, |plan| self.pass(&change, plan)).await?;
+        let position = submit(&change, &[], Some(PartRun { number: part.number, run: part.run })).await?;
+        Ok((position, batch_to_api(&change.delivered(position, false).await?.1)))
+    }
+
+    /// Returns the plan if it needs another pass.
+    async fn pass(&self, change: &Change<'_>, mut plan: RerunPlan) -> ApiResult<Option<RerunPlan>> {
+        let has_lacked = self.return_definitions(change, &mut plan).await?;
+        Ok((plan.needs_pass() || has_lacked).then_some(plan))
     }
 
     /// Gives a batch the definitions that it lacks for a rerun. Returns whether it lacked any.
@@ -111,6 +110,21 @@ impl Batches {
             change.repair(BatchOp::Skip { tenant: change.tenant, id: change.id, number: part.number }).await?;
         Ok((position, batch_to_api(&change.delivered(position, false).await?.1)))
     }
+}
+
+/// Repeats `pass` while it returns a plan.
+async fn repeat<P, F>(mut plan: P, pause: Duration, pass: impl Fn(P) -> F) -> ApiResult<()>
+where
+    F: Future<Output = ApiResult<Option<P>>>,
+{
+    for _ in 0..PASSES_MAX {
+        let next = pass(plan);
+        let Some(rest) = next.await? else { return Ok(()) };
+        plan = rest;
+        tokio::time::sleep(pause).await;
+    }
+    let detail = "tasks that would run again are still on their way to their queues; repeat the request".into();
+    Err(Box::new(Problem { detail, ..*unavailable(Unavailable::Overloaded) }))
 }
 
 fn of_task(code: Code, detail: &str) -> Box<Problem> {
@@ -188,4 +202,16 @@ async fn submit(
 ) -> ApiResult<Position> {
     let definitions = found.iter().filter_map(|(number, found)| Some((*number, found.as_ref()?.creation()?))).collect();
     change.repair(BatchOp::Rerun(Rerun { tenant: change.tenant, id: change.id, definitions, from })).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_passes_of_a_rerun_are_bounded() {
+        let pass = |further: usize| std::future::ready(ApiResult::Ok(further.checked_sub(1)));
+        assert!(repeat(PASSES_MAX - 1, Duration::ZERO, pass).await.is_ok());
+        assert_eq!(repeat(PASSES_MAX, Duration::ZERO, pass).await.unwrap_err().code, Code::Overloaded);
+    }
 }

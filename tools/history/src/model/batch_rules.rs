@@ -79,9 +79,10 @@ impl Batch {
         }
     }
 
-    fn is_unwanted(&self, number: usize) -> bool {
+    pub(super) fn is_unwanted(&self, number: usize) -> bool {
         let part = &self.parts[number];
-        !part.is_callback() && (self.cancelled || part.is_left_out())
+        let is_replaced = part.standing == Standing::Outdated && part.is_kept;
+        !part.is_callback() && (self.cancelled || part.is_left_out() || is_replaced)
     }
 
     /// Takes a step unless the batch is behind, and starts the callback tasks that are due.

@@ -162,6 +162,9 @@ impl Batch {
             self.wait_again(number);
         } else {
             part.standing = Standing::Outdated;
+            if self.is_unwanted(number) {
+                self.cancel_part(number);
+            }
         }
     }
 

@@ -44,6 +44,10 @@ impl Model {
             let parts = batch.new_parts(request, scope)?;
             self.check_batch_limits(batch, &parts)?;
             self.change_batch(id, |batch| {
+                let adder = &mut batch.parts[number as usize];
+                if let Some(task) = recognition.and_then(|all| all.task).filter(|_| adder.is_expected()) {
+                    (adder.at, adder.task) = (PartState::Live, Some(task));
+                }
                 claim_tasks(batch, request);
                 batch.grow(request, parts);
             });
@@ -61,6 +65,9 @@ impl Model {
             return Ok(Some(Answer::Added { id: child.id, has_discarded: false }));
         }
         let Some(body) = batch.requests.get(&request.key).copied() else { return Ok(None) };
+        if body == request.body && !all.unnumbered.is_empty() && batch.find_children(request).contains(&None) {
+            return Ok(None);
+        }
         self.change_batch(id, |batch| claim_tasks(batch, request));
         // Version 0.4 has recorded no digest.
         Ok(Some(added(request, body != request.body && body != 0)))
@@ -75,7 +82,8 @@ impl Model {
         };
         let is_free = |child: &Candidate| has_key || child.known.attempt != all.attempt;
         candidates(parent, request).into_iter().filter(is_free).take(COMPARED_MAX).find(|child| {
-            has_key || self.is_dormant(child.id) || self.extensible(parent, child).is_some_and(is_contained)
+            let resident = self.batches.get(&child.id).filter(|batch| batch.residence == Residence::Resident);
+            has_key || self.is_dormant(child.id) || resident.is_some_and(is_contained)
         })
     }
 
@@ -181,9 +189,9 @@ fn compare(batch: &Batch, all: &Recognition) -> Vec<bool> {
 
 /// Records that this attempt has asked for the tasks of a request that earlier attempts have added.
 fn claim_tasks(batch: &mut Batch, request: &AddTasks) {
-    let Some(all) = request.recognition.as_ref().filter(|all| all.keeps_equals) else { return };
-    for known in batch.parts.iter_mut().filter_map(|part| part.recognised.as_mut()) {
-        if known.attempt != all.attempt && all.tasks.iter().any(|task| task.key == known.identity.key) {
+    let Some(all) = request.recognition.as_ref().filter(|_| !request.is_new) else { return };
+    for number in batch.find_children(request).into_iter().flatten() {
+        if let Some(known) = batch.parts[number].recognised.as_mut().filter(|known| known.attempt != all.attempt) {
             (known.attempt, known.request) = (all.attempt, request.body);
         }
     }

@@ -71,10 +71,11 @@ impl Translate<judged::Recognition> for Recognition {
             Some(ChildMatch::Content { frame, whole }) => (Some(whole), Some(frame)),
         };
         judged::Recognition {
+            task: self.task.translate(names),
             run: self.run,
             attempt: self.attempt,
             tasks: self.tasks.translate(names),
-            keeps_equals: self.keeps_equals,
+            unnumbered: self.unnumbered.clone(),
             batch: batch.translate(names),
             frame: frame.translate(names),
         }

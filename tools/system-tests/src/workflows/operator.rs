@@ -153,7 +153,7 @@ fn cancel_batch(trial: &mut Trial) -> Result<()> {
     trial.settle()
 }
 
-/// Whether no later attempt extends a batch. The manual does not define the extension of a cancelled one.
+/// Whether no later attempt extends a batch. The oracle does not know that a cancelled one discards new tasks.
 fn is_whole(history: &History, batch: &str) -> bool {
     history.runs.iter().all(|run| run.child.as_deref() != Some(batch) || run.completion.is_some())
 }
@@ -194,7 +194,7 @@ fn skip(trial: &mut Trial) -> Result<()> {
         }
         let named = (0..trial.plan.steps.len()).find(|step| name(*step) == member.name);
         let step = named.or_else(|| trial.history.find(&member.task).map(|run| run.step))?;
-        // The manual does not define what becomes of the children of a skipped task.
+        // The oracle does not evaluate the children of a skipped task.
         trial.plan.steps[step].children.is_none().then_some((batch, member, Some(step)))
     });
     let Some((batch, member, step)) = choose(&mut trial.rng, choices) else { return Ok(()) };

@@ -47,6 +47,7 @@ pub(super) struct Member {
     pub(super) task: String,
     pub(super) child: String,
     pub(super) is_skipped: bool,
+    is_outdated: bool,
     /// The queue in which it waits for room.
     held_in: Option<String>,
 }
@@ -103,7 +104,8 @@ impl View {
     pub(super) fn check_settled(&self, room: &Room) -> Result<()> {
         ensure!(!self.is_torn, "the batches keep changing");
         for task in self.tasks.iter().filter(|task| task.is_pending() && task.is_member()) {
-            ensure!(self.open_members().any(|(_, member)| member.task == task.id), "no batch needs {task:?}");
+            let is_needed = self.open_members().any(|(_, member)| member.task == task.id && !member.is_outdated);
+            ensure!(is_needed, "no batch needs {task:?}");
         }
         for member in self.members() {
             ensure!(self.is_current(member)?, "{member:?} differs from its task or its child batch");
@@ -194,6 +196,7 @@ impl Member {
             task: text(&member["taskId"]),
             child: text(&member["childBatchId"]),
             is_skipped: member["skipped"] == true,
+            is_outdated: member["outdated"] == true,
             held_in: member["heldBy"].is_string().then(|| text(&member["command"])),
         }
     }

@@ -18,7 +18,7 @@ pub struct TaskOptions<'a> {
     /// The batch that the task belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch_id: Option<&'a str>,
-    /// The task that has added this one to its batch.
+    /// The task that has added this one to its batch, or has added its child batch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_task_id: Option<&'a str>,
     /// What a task in the state `WAITING` waits for.

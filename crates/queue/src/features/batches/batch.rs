@@ -7,6 +7,7 @@ use std::sync::Arc;
 use base::{ScheduleTime, ShardId};
 
 use crate::features::batches::header::Header;
+use crate::features::batches::known::Known;
 use crate::features::batches::names::{Names, Scope};
 use crate::features::batches::part::{Asker, HeldResult, Part, PartSums, Recognised, Stage};
 use crate::features::batches::usage::Usage;
@@ -21,8 +22,7 @@ pub(super) struct Batch {
     parts: Vec<Part>,
     // The following fields result from the parts.
     names: Names,
-    /// The parts by the keys of their identities.
-    identities: BTreeMap<[u8; 16], u32>,
+    known: Known,
     /// Pairs of a task and a part that it has added.
     children: BTreeSet<(u32, u32)>,
     /// The names of the queues, which the parts share.
@@ -68,7 +68,7 @@ impl Batch {
             header,
             parts: Vec::new(),
             names: Names::default(),
-            identities: BTreeMap::new(),
+            known: Known::default(),
             children: BTreeSet::new(),
             commands: BTreeSet::new(),
             holds: BTreeMap::new(),
@@ -121,8 +121,20 @@ impl Batch {
 
     /// Returns the part whose identity has this key, by its number.
     pub(super) fn recognise(&self, key: &[u8; 16]) -> Option<(u32, Recognised)> {
-        let number = *self.identities.get(key)?;
+        let number = self.known.with_key(key)?;
         Some((number, *self.part(number).tracking.recognised.as_deref()?))
+    }
+
+    /// Returns for each identity in a request the part that stands for it. `None`: the task is new.
+    pub(super) fn find_children(&self, request: &AddTasks<'_>) -> Vec<Option<u32>> {
+        self.known.find(request, &self.parts)
+    }
+
+    /// Records who has asked for a part, and with which content.
+    pub(super) fn set_recognised(&mut self, number: u32, recognised: Recognised) {
+        self.known.remove_claim(number, &self.parts[number as usize]);
+        self.change(number, |part| part.tracking.recognised = Some(Box::new(recognised)));
+        self.known.insert(number, &self.parts[number as usize]);
     }
 
     /// Returns the number of tasks and child batches, without callback tasks.
@@ -275,14 +287,13 @@ impl Batch {
         let mut names: BTreeMap<&str, u32> = BTreeMap::new();
         let mut parts = Vec::with_capacity(request.tasks.len());
         let recognition = request.recognition.as_deref();
-        let (asker, keeps_equals) = (Asker::of(request), recognition.is_some_and(|all| all.keeps_equals));
-        let is_other_child = |known: Asker| keeps_equals && known.attempt == asker.attempt && known != asker;
+        let (asker, found) = (Asker::of(request), self.find_children(request));
         // A child batch keeps the callback tasks of its first request.
         let is_extension = recognition.is_some() && !self.header.requests.is_empty();
         for (place, new) in (0_u32..).zip(&request.tasks) {
             let identity = recognition.and_then(|recognition| recognition.tasks.get(place as usize)).copied();
-            let known = identity.and_then(|identity| self.recognise(&identity.key)).map(|(_, known)| known.asker);
-            if known.is_some_and(|known| !is_other_child(known)) || (is_extension && new.when.is_some()) {
+            let is_known = found.get(place as usize).is_some_and(Option::is_some);
+            if is_known || (is_extension && new.when.is_some()) {
                 continue;
             }
             let number = |name: &str| names.get(name).copied().or_else(|| self.names.find(name, scope, &self.parts));
@@ -296,8 +307,7 @@ impl Batch {
                 ..Part::new(new.shard, Stage::Waiting(encoded_creation(&new.task).into()))
             };
             part.tracking.parent = scope;
-            part.tracking.recognised =
-                identity.filter(|_| known.is_none()).map(|identity| Box::new(Recognised { identity, asker }));
+            part.tracking.recognised = identity.map(|identity| Box::new(Recognised { identity, asker }));
             if !new.name.is_empty() {
                 part.name = new.name.into();
                 let earlier = names.insert(new.name, (self.parts.len() + parts.len()) as u32);
@@ -320,7 +330,7 @@ impl Batch {
     pub(super) fn restore(&mut self, mut part: Part) {
         let number = self.parts.len() as u32;
         self.names.insert(number, &part);
-        self.identities.extend(part.tracking.recognised.as_ref().map(|known| (known.identity.key, number)));
+        self.known.insert(number, &part);
         self.children.extend(part.tracking.parent.map(|parent| (parent.number, number)));
         part.tracking.command = shared(&mut self.commands, &part.tracking.command);
         if let Some(hold) = part.hold() {

@@ -52,19 +52,25 @@ impl Batch {
     /// Records that an attempt has asked for a child batch with this content.
     fn claim(&mut self, child: Candidate, content: u64, asker: Asker) {
         let identity = Identity { content, ..child.recognised.identity };
-        self.change(child.number, |part| part.tracking.recognised = Some(Box::new(Recognised { identity, asker })));
+        self.set_recognised(child.number, Recognised { identity, asker });
     }
 
     /// Records that this attempt has asked for the tasks of a request that earlier attempts have added.
     fn claim_tasks(&mut self, request: &AddTasks<'_>) {
-        let Some(recognition) = request.recognition.as_deref().filter(|all| all.keeps_equals) else { return };
         let asker = Asker::of(request);
-        for task in &recognition.tasks {
-            if let Some((number, known)) = self.recognise(&task.key)
-                && known.asker.attempt != asker.attempt
-            {
-                self.change(number, |part| part.tracking.recognised = Some(Box::new(Recognised { asker, ..known })));
+        // The tasks of a child batch can be equal to some in this one.
+        for number in self.find_children(request).into_iter().flatten().filter(|_| !request.is_new) {
+            let known = self.part(number).tracking.recognised.as_deref().copied();
+            if let Some(known) = known.filter(|known| known.asker.attempt != asker.attempt) {
+                self.set_recognised(number, Recognised { asker, ..known });
             }
+        }
+    }
+
+    /// Learns the id of a task whose request has overtaken the report of its creation, so that its children name it.
+    fn note_adder(&mut self, number: u32, recognition: Option<&Recognition>) {
+        if let Some(task) = recognition.and_then(|all| all.task).filter(|_| self.part(number).task().is_none()) {
+            self.enter(number, Stage::Live(task));
         }
     }
 }
@@ -95,6 +101,7 @@ impl BatchUpdate<'_> {
             let parts = batch.parts_of(request, scope)?;
             self.batches.check_limits(request.tenant, Some(row), &parts)?;
             self.change_batch(row, |batch, rules| {
+                batch.note_adder(parent.number, recognition);
                 batch.claim_tasks(request);
                 batch.add(request, parts, rules);
             });
@@ -116,6 +123,10 @@ impl BatchUpdate<'_> {
             return Ok(Some(Addition::Done { id: child.id, has_discarded: false }));
         }
         let Some(body) = batch.request(&request.key) else { return Ok(None) };
+        // Other requests of this attempt can have claimed the equal tasks that this one has added in an earlier one.
+        if *body == request.body && !recognition.unnumbered.is_empty() && batch.find_children(request).contains(&None) {
+            return Ok(None);
+        }
         // Version 0.4 has recorded zeros instead of a digest.
         let has_discarded = ![request.body, [0; 16]].contains(body);
         self.change_batch(row, |batch, _| batch.claim_tasks(request));
@@ -134,8 +145,7 @@ impl BatchUpdate<'_> {
             if self.batches.archive.dormant(&child.id).is_some() {
                 return Ok(Some(Addition::Dormant(child.id)));
             }
-            let counts = parent.part(child.number).tracking.standing == Standing::Counted;
-            let row = resident.row_of(&child.id).filter(|row| counts && !resident.get(*row).header.is_cancelled);
+            let row = resident.row_of(&child.id);
             let is_contained =
                 |batch: &Batch| batch.compare(&recognition.tasks).filter(|same| *same).count() == batch.sums().given;
             if has_key || row.is_some_and(|row| is_contained(resident.get(row))) {
@@ -144,7 +154,10 @@ impl BatchUpdate<'_> {
             }
         }
         let Some((child, row)) = found else { return Ok(None) };
-        let Some(row) = row else { return Ok(Some(Addition::Done { id: child.id, has_discarded: true })) };
+        let counts = parent.part(child.number).tracking.standing == Standing::Counted;
+        let Some(row) = row.filter(|row| counts && !resident.get(*row).header.is_cancelled) else {
+            return Ok(Some(Addition::Done { id: child.id, has_discarded: true }));
+        };
         let kept = if has_key { child.recognised.identity.content } else { content };
         let has_discarded = kept != content || resident.get(row).compare(&recognition.tasks).any(|is_same| !is_same);
         let parts = resident.get(row).parts_of(request, None)?;
@@ -180,6 +193,7 @@ impl BatchUpdate<'_> {
         header.details.description = request.description.clone();
         header.details.ancestors = [&parent.header.details.ancestors[..], &[parent.header.id]].concat();
         header.details.number = number;
+        header.details.added_by = request.recognition.as_ref().and_then(|recognition| recognition.task);
         if header.details.ancestors.len() > batches.limits.depth {
             return Err(Rejection::BatchLimit(BatchLimit::Depth));
         }

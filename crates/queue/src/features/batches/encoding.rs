@@ -245,6 +245,7 @@ impl Details {
             bytes.put_varint(self.run.into());
             put_flag(self.waives_callbacks, bytes);
             bytes.put_option(self.ended_at.map(|time| time.0));
+            put_maybe_id(self.added_by.as_ref(), bytes);
         }
         put_flag(paging.is_some(), bytes);
         if let Some(Paging { slice, page_len }) = paging {
@@ -267,6 +268,7 @@ impl Details {
             details.run = r.narrow()?;
             details.waives_callbacks = flag(r)?;
             details.ended_at = r.option()?.map(ScheduleTime);
+            details.added_by = maybe_id(r)?;
         }
         details.paging = if flag(r)? { Some(Paging { slice: r.narrow()?, page_len: r.narrow()? }) } else { None };
         Ok(details)

@@ -7,6 +7,7 @@ use base::{Index, ScheduleTime};
 
 use crate::features::batches::part::Request;
 use crate::types::batches::{BatchId, Description};
+use crate::types::id::TaskId;
 
 /// What a batch stores beside its parts. Its size does not depend on their number.
 pub(super) struct Header {
@@ -45,6 +46,8 @@ pub(super) struct Details {
     /// A request has cancelled it since the last change of a callback task, so failed ones do not keep it from closing.
     pub(super) waives_callbacks: bool,
     pub(super) ended_at: Option<ScheduleTime>,
+    /// The task that has added this child batch.
+    pub(super) added_by: Option<TaskId>,
 }
 
 /// Where a closed batch stores the parts that are still in memory.

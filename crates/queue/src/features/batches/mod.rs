@@ -39,9 +39,9 @@
 //! | idle | open or ended, and only a request or a redrive can change it |
 //! | behind | resident, with a change that needs further steps. Such a batch is not idle |
 //!
-//! Reading order: `part`, `header`, `batch`, `names` (their state), `rules` (which task starts when), `runs` (which one
-//! runs again), `update`, `children` (the operations), `store`, `resident`, `archive`, `record`, `listing`, `view`,
-//! `bars`, `plan`, `usage`, `encoding`, `edition`, `legacy`.
+//! Reading order: `part`, `header`, `batch`, `names`, `known` (their state), `rules` (which task starts when), `runs`
+//! (which one runs again), `update`, `children` (the operations), `store`, `resident`, `archive`, `record`, `listing`,
+//! `view`, `bars`, `plan`, `usage`, `encoding`, `edition`, `legacy`.
 
 pub(crate) mod archive;
 pub(crate) mod bars;
@@ -50,6 +50,7 @@ pub(crate) mod children;
 pub(crate) mod edition;
 pub(crate) mod encoding;
 pub(crate) mod header;
+pub(crate) mod known;
 pub(crate) mod legacy;
 pub mod listing;
 pub(crate) mod names;

@@ -64,7 +64,7 @@ pub(super) struct Recognised {
 }
 
 /// The last attempt that has asked for a part, and its first request for it, as digests.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Asker {
     pub(super) attempt: u64,
     pub(super) request: u64,
@@ -73,7 +73,7 @@ pub(super) struct Asker {
 impl Asker {
     pub(super) fn of(request: &AddTasks<'_>) -> Asker {
         let attempt = request.recognition.as_ref().map_or(0, |recognition| recognition.attempt);
-        Asker { attempt, request: u128::from_be_bytes(request.body) as u64 }
+        Asker { attempt, request: u128::from_le_bytes(request.body) as u64 }
     }
 }
 

@@ -87,7 +87,7 @@ impl Found {
         match self {
             Found::Resident(view) => view.as_ref().clone(),
             Found::Dormant(stored) | Found::Closed(stored) => {
-                BatchView { tasks: views(0, stored.batch.parts(), of), ..stored.summary.clone() }
+                BatchView { tasks: stored.batch.views(0, stored.batch.parts(), of), ..stored.summary.clone() }
             }
         }
     }

@@ -112,7 +112,18 @@ impl Batch {
     /// Whether a part must not run.
     fn is_unwanted(&self, number: u32) -> bool {
         let part = self.part(number);
-        part.when.is_none() && (self.header.is_cancelled || part.tracking.standing.is_left_out())
+        // Without its definition, a task that waits for room could never run after a withdrawal.
+        let is_replaced = part.tracking.standing == Standing::Outdated && part.definition().is_some();
+        part.when.is_none() && (self.header.is_cancelled || part.tracking.standing.is_left_out() || is_replaced)
+    }
+
+    /// Stops a part that has started, if it must not run.
+    pub(super) fn stop_if_unwanted(&mut self, number: u32) {
+        match self.part(number).stage {
+            _ if !self.is_unwanted(number) => {}
+            Stage::Held(..) => self.withdraw(number),
+            _ => self.send_cancellation(number),
+        }
     }
 
     /// Notes that a started task waits for room.
@@ -317,7 +328,7 @@ impl Batch {
             dependency
         };
         let waits_for_room = rules.reruns && part.when.is_none();
-        let parent = part.tracking.parent.and_then(|parent| self.part(parent.number).task());
+        let parent = part.tracking.parent.map_or(self.header.details.added_by, |by| self.part(by.number).task());
         let batch = Some(Box::new(BatchPart {
             id: batch_text(&self.header.id).into(),
             number,

@@ -199,12 +199,13 @@ impl Batch {
         }
     }
 
-    /// A task that still runs is left to end, so that two of its runs never overlap.
+    /// A task that has not ended is cancelled. It waits again only after its end, so that its runs never overlap.
     fn outdate(&mut self, number: u32) {
         if self.part(number).ending().is_some() {
             return self.discard_run(number);
         }
         self.change(number, |part| part.tracking.standing = Standing::Outdated);
+        self.stop_if_unwanted(number);
         self.reconsider(Source::Children(number));
     }
 

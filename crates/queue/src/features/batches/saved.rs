@@ -9,7 +9,6 @@ use base::rows::{Projection, Row, RowView, Scan, TableId};
 use crate::features::batches::batch::Batch;
 use crate::features::batches::part::Part;
 use crate::features::batches::resident::{key_of_part, read_header};
-use crate::features::batches::view::views;
 use crate::format::tables::{BATCH_TASKS, BATCHES};
 use crate::read::checkpoint::Unlisted;
 use crate::types::batches::{BatchId, BatchOf, BatchView, PartView};
@@ -97,7 +96,8 @@ impl SavedBatch {
     }
 
     fn view(&self, number: u32, part: &Part) -> Option<PartView> {
-        views(number, std::slice::from_ref(part), &BatchOf { id: self.batch.header.id, from: number, limit: 1 }).pop()
+        let of = BatchOf { id: self.batch.header.id, from: number, limit: 1 };
+        self.batch.views(number, std::slice::from_ref(part), &of).pop()
     }
 }
 

@@ -52,7 +52,13 @@ impl Batch {
     }
 
     pub(super) fn view(&self, of: &BatchOf) -> BatchView {
-        BatchView { tasks: views(0, self.parts(), of), ..self.summary() }
+        BatchView { tasks: self.views(0, self.parts(), of), ..self.summary() }
+    }
+
+    /// The same as [`views`], with what the tasks inherit from this batch.
+    pub(super) fn views(&self, first: u32, parts: &[Part], of: &BatchOf) -> Vec<PartView> {
+        let batch_added_by = self.header.details.added_by;
+        views(first, parts, of).into_iter().map(|task| PartView { batch_added_by, ..task }).collect()
     }
 }
 
@@ -79,6 +85,7 @@ pub(super) fn views(first: u32, parts: &[Part], of: &BatchOf) -> Vec<PartView> {
         command: command_of(part),
         shard: part.shard,
         parent: part.tracking.parent.map(|parent| parent.number),
+        batch_added_by: None,
         // Only the requests of tasks had no digest.
         has_unknown_parent: part.tracking.parent.is_none()
             && part.origin.as_ref().is_some_and(|origin| origin.request.1 == [0; 16]),

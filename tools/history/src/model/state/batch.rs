@@ -168,6 +168,27 @@ impl Batch {
         all.find(|(_, known)| known.identity.key == key)
     }
 
+    /// Returns for each identity in a request the part that stands for it. `None`: the task is new.
+    pub(crate) fn find_children(&self, request: &AddTasks) -> Vec<Option<usize>> {
+        let (Some(all), Some((_, adder))) = (&request.recognition, request.parent) else { return Vec::new() };
+        let scope = Some((adder as usize, all.run));
+        let mut found: Vec<Option<usize>> = Vec::new();
+        for (place, task) in (0_u32..).zip(&all.tasks) {
+            let with_key = self.recognise(task.key).map(|(number, _)| number);
+            // Those of this request come first, and then the one with the key.
+            let rank = |(number, part): (usize, &Part)| {
+                let known = part.recognised.filter(|known| known.identity.content == task.content)?;
+                let is_free = known.attempt != all.attempt;
+                let is_left = part.scope == scope && part.child.is_none() && !found.contains(&Some(number));
+                let rank = (is_free, is_free && with_key != Some(number), known.attempt, known.request, number);
+                (is_left && (is_free || known.request == request.body)).then_some(rank)
+            };
+            let equal = self.parts.iter().enumerate().filter_map(rank).min().map(|(.., number)| number);
+            found.push(if all.unnumbered.contains(&place) { equal } else { with_key });
+        }
+        found
+    }
+
     /// Returns the only task with this name, or else the one in the innermost scope around `scope`.
     fn find(&self, name: Name, scope: Scope) -> Option<usize> {
         let all: Vec<usize> = named(&self.parts, name).collect();
@@ -182,19 +203,16 @@ impl Batch {
     /// Returns the tasks of a request that the batch lacks.
     pub(crate) fn new_parts(&self, request: &AddTasks, scope: Scope) -> Result<Vec<Part>, Rejection> {
         let recognition = request.recognition.as_ref();
-        let keeps_equals = recognition.is_some_and(|all| all.keeps_equals);
+        let found = self.find_children(request);
         // A child batch keeps the callback tasks of its first request.
         let is_extension = recognition.is_some() && !self.requests.is_empty();
         let mut parts: Vec<Part> = Vec::new();
         for (place, new) in (0_u32..).zip(&request.tasks) {
-            let asked = recognition.and_then(|all| {
+            let recognised = recognition.and_then(|all| {
                 let identity = *all.tasks.get(place as usize)?;
                 Some(Recognised { identity, attempt: all.attempt, request: request.body })
             });
-            let known = asked.and_then(|asked| self.recognise(asked.identity.key));
-            let is_repeat = asked.zip(known).is_some_and(|(asked, (_, known))| {
-                !keeps_equals || known.attempt != asked.attempt || known.request == asked.request
-            });
+            let is_repeat = found.get(place as usize).is_some_and(Option::is_some);
             if is_repeat || (is_extension && new.when.is_some()) {
                 continue;
             }
@@ -206,7 +224,6 @@ impl Batch {
             if new.name.is_some_and(|name| in_request(name).is_some() || is_taken(name)) {
                 return Err(Rejection::DuplicateName { place });
             }
-            let recognised = asked.filter(|_| known.is_none());
             parts.push(Part { new: Some(new.clone()), on, scope, recognised, ..Part::default() });
         }
         Ok(parts)
