@@ -94,6 +94,7 @@ async fn each_task_has_its_own_names() {
     }]);
     assert_eq!(show(&client, &batch, &query).await["tasks"], expected);
     repair(&client, &batch, "skip", json!("put")).await.problem(400, "invalid_field");
+    assert_eq!(repair(&client, &batch, "skip", json!(5)).await.expect(200)["warnings"][0]["field"], "task");
     server.stop().await;
 }
 

@@ -105,6 +105,8 @@ impl Batches {
             return Err(of_task(Code::AlreadyFinished, "the task has completed, so there is nothing to skip"));
         } else if part.state.is_none() && part.has_started {
             return Err(of_task(Code::NotFinished, "the task has started; cancel it first"));
+        } else if !part.has_started && part.held.is_none() {
+            caller.warnings.add("task", "the task was waiting for others; its dependents no longer wait for those");
         }
         let position =
             change.repair(BatchOp::Skip { tenant: change.tenant, id: change.id, number: part.number }).await?;
