@@ -181,9 +181,15 @@ impl QueueMachine {
             }
 
             Op::BulkStart(op) => bulk.start(op, &mut TaskControl::new(store, observers)),
-            Op::BulkStep(op) => bulk.step(op, &mut TaskControl::new(store, observers)),
+            Op::BulkStep(op) => {
+                let outcome = bulk.step(op, &mut TaskControl::new(store, observers));
+                held.yield_to(bulk.awaited());
+                outcome
+            }
             Op::BulkSetState { tenant, id, to, error } => {
-                bulk.set_state(tenant, id, *to, error, &mut TaskControl::new(store, observers))
+                let outcome = bulk.set_state(tenant, id, *to, error, &mut TaskControl::new(store, observers));
+                held.yield_to(bulk.awaited());
+                outcome
             }
             Op::Callback(op) => observers.callbacks.apply(op, &mut TaskRecords::new(store)),
             Op::Subscription(op) => subscriptions.apply(op, &mut store.context()),
@@ -233,6 +239,7 @@ impl StateMachine for QueueMachine {
         let store = restore::restore(info, rows)?;
         let mut features = Features::default();
         features.restore(rows, store.ids())?;
+        features.held.yield_to(features.bulk.awaited());
         Ok(QueueMachine { store, features, node_limits: NodeLimits::default(), own_policy: None })
     }
 

@@ -213,6 +213,14 @@ pub fn held_task(batch: BatchId, number: u32) -> Question<Option<Arc<[u8]>>> {
     })
 }
 
+/// Counts the tasks of batches that wait for room in these queues, or in all of the tenant if there are none.
+pub fn held_count(tenant: Arc<str>, commands: Vec<Arc<str>>) -> Question<u64> {
+    Question::new(Query::HeldCount { tenant, commands }, |answer| match answer {
+        Answer::HeldCount(count) => Some(count),
+        _ => None,
+    })
+}
+
 /// Reads the limit that leaves no room for a task in a queue.
 pub fn reached_limit(tenant: Arc<str>, command: Arc<str>) -> Question<Option<RoomLimit>> {
     Question::new(Query::ReachedLimit { tenant, command }, |answer| match answer {

@@ -138,6 +138,10 @@ impl<'a> QueueRoom<'a> {
         &self.store.tasks().queue(queue).tenant
     }
 
+    pub(super) fn command(self, queue: u32) -> &'a str {
+        &self.store.tasks().queue(queue).command
+    }
+
     /// Returns the limit that refuses a new task of a queue.
     pub(super) fn reached_limit(self, queue: u32) -> Option<RoomLimit> {
         reached_limit(self.store, queue)

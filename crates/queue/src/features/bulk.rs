@@ -70,6 +70,17 @@ impl BulkOperations {
         ended.filter(is_outdated).map(|(.., operation)| operation)
     }
 
+    /// Returns the limits for which the running operations of each tenant wait.
+    pub(crate) fn awaited(&self) -> BTreeMap<Arc<str>, Vec<Hold>> {
+        let mut awaited: BTreeMap<Arc<str>, Vec<Hold>> = BTreeMap::new();
+        for operation in self.all.values().filter(|operation| operation.state == BulkState::Running) {
+            for hold in operation.held_by() {
+                awaited.entry(operation.tenant.clone()).or_default().push(hold.clone());
+            }
+        }
+        awaited
+    }
+
     fn forget(&mut self, number: u64) {
         let operation = self.all.remove(&number).expect("what has ended is known");
         self.numbers.remove(&operation.id);

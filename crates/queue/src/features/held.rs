@@ -2,7 +2,8 @@
 //!
 //! The shard of the queue holds their creations. Each entry begins by releasing those that fit, so they come before the
 //! new tasks of producers. The tasks of a queue keep their order. Room in a quota goes to the queue with the fewest
-//! live tasks, so that a queue without workers does not collect it.
+//! live tasks, so that a queue without workers does not collect it. A bulk redrive that waits for the same room comes
+//! first: its tasks are older, and it could otherwise continue only after the last held task.
 //!
 //! Only the tasks are replicated. The indexes are made exact before each release, from the queues that have changed.
 //! The limits of batches bound the number and the size of the tasks.
@@ -22,6 +23,7 @@ use crate::format::shard_row::ShardRow;
 use crate::format::tables::HELD_TASKS;
 use crate::state::ids::TaskIds;
 use crate::types::batches::{BatchId, Held, RoomLimit};
+use crate::types::bulk::Hold;
 
 /// Size of the released tasks after which an entry releases no more, in bytes.
 const RELEASE_BYTES_MAX: usize = 1 << 20;
@@ -42,6 +44,8 @@ pub(crate) struct HeldTasks {
     bytes: u64,
     /// The tenants that can release a task.
     due: BTreeSet<Arc<str>>,
+    /// The limits for which the running redrives of each tenant wait.
+    awaited: BTreeMap<Arc<str>, Vec<Hold>>,
     /// The indexes reflect the entries up to this one. `None`: all lines must be examined.
     examined: Option<Index>,
     /// Rows of the checkpoint that are outdated, and the size of the new ones.
@@ -74,7 +78,7 @@ struct Rank {
 #[derive(Default)]
 struct TenantLines {
     usage: HeldUsage,
-    /// The lines whose queues are not full.
+    /// The lines whose queues [are open](HeldTasks::is_open).
     open: BTreeSet<Rank>,
 }
 
@@ -121,6 +125,14 @@ impl HeldTasks {
         self.examined = None;
     }
 
+    /// Leaves the room under these limits to redrives. Must follow a restore, and each change of a bulk operation.
+    pub(crate) fn yield_to(&mut self, awaited: BTreeMap<Arc<str>, Vec<Hold>>) {
+        if self.awaited != awaited {
+            self.awaited = awaited;
+            self.examined = None;
+        }
+    }
+
     /// Returns whether an entry may release a task. After an entry that releases and changes nothing, it is false.
     pub(crate) fn is_due(&self, room: QueueRoom<'_>) -> bool {
         if self.tasks.is_empty() {
@@ -128,7 +140,7 @@ impl HeldTasks {
         }
         let frees_room = |queue: u32| {
             let tenant = room.tenant(queue);
-            let is_open = (self.has_any(queue) && !room.is_full(queue)) || self.has_open_line(tenant);
+            let is_open = (self.has_any(queue) && self.is_open(queue, room)) || self.has_open_line(tenant);
             is_open && room.is_below_quota(tenant)
         };
         let changed = self.examined.and_then(|examined| room.changed_after(examined));
@@ -177,6 +189,10 @@ impl HeldTasks {
         self.lines.contains_key(&queue)
     }
 
+    pub(crate) fn count_of(&self, queue: u32) -> u64 {
+        self.lines.get(&queue).map_or(0, |line| line.keys.len() as u64)
+    }
+
     pub(crate) fn creation(&self, batch: BatchId, number: u32) -> Option<Arc<[u8]>> {
         self.keys.get(&(batch, number)).map(|key| self.tasks[key].creation.clone())
     }
@@ -194,19 +210,25 @@ impl HeldTasks {
         self.changed.len() >= SAVE_ROWS_MIN || self.changed_bytes >= SAVE_BYTES_MIN
     }
 
+    /// Returns whether a queue is not full, and no redrive waits for it or for the quota of its tenant.
+    fn is_open(&self, queue: u32, room: QueueRoom<'_>) -> bool {
+        let competes = |hold: &Hold| hold.limit != RoomLimit::Pending.name() || hold.command == room.command(queue);
+        !room.is_full(queue) && !self.awaited.get(room.tenant(queue)).into_iter().flatten().any(competes)
+    }
+
     fn has_open_line(&self, tenant: &str) -> bool {
         self.tenants.get(tenant).is_some_and(|lines| !lines.open.is_empty())
     }
 
     /// Updates the indexes for a queue and for its tenant, and removes those that are empty.
     fn examine(&mut self, queue: u32, room: QueueRoom<'_>) {
-        let tenant = room.tenant(queue);
+        let (tenant, is_open) = (room.tenant(queue), self.is_open(queue, room));
         let Some(of_tenant) = self.tenants.get_mut(tenant) else { return };
         if let Some(line) = self.lines.get_mut(&queue) {
             if let Some(rank) = line.rank {
                 of_tenant.open.remove(&rank);
             }
-            let first = line.keys.first().filter(|_| !room.is_full(queue));
+            let first = line.keys.first().filter(|_| is_open);
             line.rank = first.map(|&first_key| Rank { live_tasks: room.live_tasks(queue), first_key });
             of_tenant.open.extend(line.rank);
             if line.keys.is_empty() {

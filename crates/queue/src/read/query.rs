@@ -117,6 +117,13 @@ pub(crate) fn answer(
             (Answer::Batch(located), wait)
         }
         Query::HeldTask(batch, number) => (Answer::HeldTask(held.creation(*batch, *number)), None),
+        Query::HeldCount { tenant, commands } if commands.is_empty() => {
+            (Answer::HeldCount(held.usage_of(tenant).tasks), None)
+        }
+        Query::HeldCount { tenant, commands } => {
+            let queues = commands.iter().filter_map(|command| store.queue_id(tenant, command));
+            (Answer::HeldCount(queues.map(|queue| held.count_of(queue)).sum()), None)
+        }
         Query::ReachedLimit { tenant, command } => {
             (Answer::ReachedLimit(store.queue_id(tenant, command).and_then(|queue| reached_limit(store, queue))), None)
         }

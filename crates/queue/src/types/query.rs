@@ -169,6 +169,13 @@ pub enum Query {
     BatchRow(BatchRow),
     /// Returns the task with this number in its batch, if it waits for room in a queue of this shard.
     HeldTask(BatchId, u32),
+    /// Counts the tasks of batches that wait for room.
+    HeldCount {
+        /// The tenant.
+        tenant: Arc<str>,
+        /// The queues. If empty, all queues of the tenant.
+        commands: Vec<Arc<str>>,
+    },
     /// Returns the limit that leaves no room for a task in a queue.
     ReachedLimit {
         /// The tenant.
@@ -285,6 +292,8 @@ pub enum Answer {
     BatchRow(Option<Arc<[u8]>>),
     /// The encoded creation of a held task.
     HeldTask(Option<Arc<[u8]>>),
+    /// A number of held tasks.
+    HeldCount(u64),
     /// The limit that a queue or its tenant has reached.
     ReachedLimit(Option<RoomLimit>),
     /// Whether a batch knows a request.

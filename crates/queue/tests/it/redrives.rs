@@ -13,6 +13,8 @@ use queue::queue_policy::{QueueLimits, QueuePolicy};
 use queue::search::Filter;
 use queue::{Answer, Op, Outcome, Query, Rejection, State, TaskId, codec};
 
+use crate::batch_steps;
+use crate::room::{limit_pending, limit_tasks, settle};
 use crate::support::{INFO, Shard, claim, lease};
 
 const START: u64 = 1_767_225_600_000;
@@ -222,4 +224,36 @@ fn a_bulk_redrive_waits_for_room() {
     let done = operation(shard);
     assert_eq!((done.state, done.changed, done.skipped, done.held_by().len()), (BulkState::Succeeded, 4, 1, 0));
     assert_eq!(done.details.expect("it is checked").skipped_by["uniqueKey"], 1);
+}
+
+/// Goal: the next room goes to a waiting redrive, also after a restart. Held tasks continue when it ends or stops.
+#[test]
+fn a_bulk_redrive_comes_before_held_tasks() {
+    let next = |shard: &mut Shard| {
+        settle(shard);
+        let grant = claim(shard, "w1")?;
+        Some(cancel(shard, grant.task.id))
+    };
+    for (has_quota, stops) in [(false, false), (true, false), (false, true)] {
+        let shard = &mut batch_steps::current();
+        if has_quota {
+            limit_tasks(shard, 1);
+        } else {
+            limit_pending(shard, Some(1));
+        }
+        batch_steps::create(shard, 1, vec![batch_steps::task("", &[]); 3]);
+        let first = next(shard).expect("it is ready");
+        let plan = begin(shard, 100);
+        assert!(step(shard, &plan));
+        assert!(next(shard).is_some_and(|second| second != first));
+        shard.restart();
+        assert_eq!(next(shard), None);
+        if stops {
+            shard.apply(&Op::BulkSetState { tenant: "acme", id: [1; 16], to: BulkState::Stopped, error: "" });
+        } else {
+            assert!(step(shard, &plan));
+            assert_eq!(next(shard), Some(first));
+        }
+        assert!(next(shard).is_some());
+    }
 }

@@ -17,13 +17,13 @@ use queue::{Answer, Op, Outcome, Query, Rejection};
 use crate::batch_steps::{complete, create, current, fail, id, pass, rows, send, task, view, whole};
 use crate::support::{INFO, Shard};
 
-fn limit_pending(shard: &mut Shard, pending: Option<u64>) {
+pub(crate) fn limit_pending(shard: &mut Shard, pending: Option<u64>) {
     let limits = QueueLimits { pending, ..QueueLimits::default() };
     let policy = Some(Arc::new(QueuePolicy { limits, ..QueuePolicy::default() }));
     shard.apply(&Op::SetPolicy(SetPolicy { tenant: "acme", command: "work", policy, version: None, by: "" }));
 }
 
-fn limit_tasks(shard: &mut Shard, tasks: u64) {
+pub(crate) fn limit_tasks(shard: &mut Shard, tasks: u64) {
     shard.apply(&Op::SetQuota { tenant: "acme", quota: Quota { tasks: Some(tasks), bytes: None } });
 }
 
@@ -38,7 +38,7 @@ fn ready(shard: &Shard, command: &str) -> u64 {
 }
 
 /// Applies the entries that the leader would propose, and checks that they end.
-fn settle(shard: &mut Shard) {
+pub(crate) fn settle(shard: &mut Shard) {
     for _ in 0..10 {
         if !shard.machine.next_due().overdue {
             return;

@@ -64,7 +64,8 @@ async fn a_waiting_task_is_read_and_found() {
     server.stop().await;
 }
 
-/// Goal: when one limit is raised and another one applies, all reads name the second.
+/// Goal: when one limit is raised and another one applies, all reads name the second. A bulk cancellation warns that it
+/// leaves the tasks.
 #[tokio::test]
 async fn held_tasks_name_the_present_limit() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -84,6 +85,8 @@ async fn held_tasks_name_the_present_limit() {
     assert_eq!(read["heldBy"], json!([{"command": "one", "limit": "maxTasks", "tasks": 2}]));
     let members = client.get(&format!("/v1/codeq/batches/{id}/tasks")).await.expect(200);
     assert_eq!(members["tasks"][2]["heldBy"], "maxTasks");
+    let cancelled = client.post("/tasks/cancel", json!({"filter": {"command": "one"}})).await.expect(202);
+    assert!(text(&cancelled["warnings"][0], "detail").contains("match: 2;"), "{cancelled}");
     server.stop().await;
 }
 

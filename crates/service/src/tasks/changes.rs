@@ -300,7 +300,8 @@ fn has_redrive_rules(options: &TaskMetadata) -> bool {
 /// Warns that a redrive has the effect of version 0.4, because of `member`.
 pub(crate) fn warn_of_old_redrive(field: &'static str, member: &str, warnings: &Warnings) {
     let ignored = "unique keys, the order of tasks and the cancellation of batches";
-    warnings.add(field, format!("the redrive ignores {ignored}, because {member}"));
+    let kept = "does not repeat what followed from the failure in a batch";
+    warnings.add(field, format!("the redrive ignores {ignored}, and {kept}, because {member}"));
 }
 
 fn key_taken(holder: TaskId) -> Box<Problem> {
