@@ -14,6 +14,7 @@ use crate::batches::service::Batches;
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::filter::{bad, once, put_label, unknown_parameter};
+use crate::holds::Holds;
 use crate::lists::{self, Rows};
 use crate::reading::{Consistency, Observed, ReadOptions};
 
@@ -59,7 +60,11 @@ impl Batches {
             let found = search.read(rows, &|| time.is_left())?;
             Ok((!found.is_partial || time.is_last()).then_some(found))
         };
-        let found = lists::scan(&self.shards, &reading, &Filter::of(tenant), read).await?;
+        let mut found = lists::scan(&self.shards, &reading, &Filter::of(tenant), read).await?;
+        let mut holds = Holds::new(&self.shards);
+        for batch in &mut found.value.found {
+            holds.update_batch(batch).await;
+        }
         Ok(found.map(|found| BatchPage {
             batches: found.found.iter().map(batch_to_api).collect(),
             next_cursor: found.next.map(|(created_at, id)| {

@@ -16,6 +16,7 @@ use crate::batches::service::Batches;
 use crate::batches::stored::{self, TASKS_PER_READ, not_found, summary_of};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
+use crate::holds::Holds;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::room::{Reservation, UNCOUNTED_MAX};
 use crate::sight::has_task_in;
@@ -51,7 +52,8 @@ impl Selection {
 impl Batches {
     /// Reads a batch.
     pub async fn read(&self, caller: Caller<'_>, id: &str, options: &ReadOptions) -> ApiResult<Observed<Batch>> {
-        let batch = self.view(caller, &summary_of(self.read_id(id)?), options).await?;
+        let mut batch = self.view(caller, &summary_of(self.read_id(id)?), options).await?;
+        Holds::new(&self.shards).update_batch(&mut batch.value).await;
         Ok(batch.map(|batch| batch_to_api(&batch)))
     }
 
@@ -77,7 +79,9 @@ impl Batches {
             caller.principal.check(Action::ReadPayloads)?;
         }
         let selects = |part: &PartView| query.selects(part);
-        let Observed { value: found, positions, age, .. } = self.select(caller, id, &selects, page, options).await?;
+        let Observed { value: mut found, positions, age, .. } =
+            self.select(caller, id, &selects, page, options).await?;
+        Holds::new(&self.shards).update_batch(&mut found.batch).await;
         let reading = options.reading(&self.shards, Consistency::Linearizable)?;
         let items = self.items(&found.batch).map(|item| Item { freshness: reading.freshness(item.part.shard), ..item });
         let items: Vec<_> = items.collect();

@@ -50,7 +50,11 @@ impl Model {
     /// Tenants take turns. Within a tenant, the queue with the fewest live tasks comes first, then the oldest task.
     fn next_held(&self, last_tenant: Option<Name>) -> Option<usize> {
         let text = |tenant: Name| (self.tenant_texts.get(&tenant), tenant);
-        let fits = |place: &usize| self.check_room(self.held_tasks[*place].queue()).is_ok();
+        let fits = |place: &usize| {
+            let (tenant, command) = self.held_tasks[*place].queue();
+            let is_awaited = self.operations.iter().any(|operation| operation.awaits(tenant, command));
+            !is_awaited && self.check_room((tenant, command)).is_ok()
+        };
         (0..self.held_tasks.len()).filter(fits).min_by_key(|place| {
             let (tenant, command) = self.held_tasks[*place].queue();
             let stats = self.stats(tenant, command);

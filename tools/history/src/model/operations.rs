@@ -71,6 +71,7 @@ impl Model {
             steady: BTreeSet::new(),
             touched: BTreeSet::new(),
             barred: 0,
+            held_by: None,
         };
         operation.fitting = self.tasks.keys().copied().filter(|key| self.fits(&operation, *key)).collect();
         operation.steady = operation.fitting.clone();
@@ -159,8 +160,11 @@ impl Model {
         let barred = step.barred.iter().filter(|before| **before <= applied).count();
         skipped += barred as u64;
         self.items = items;
+        let next = step.items.get(applied).and_then(target).map(|(_, task)| self.tasks[&task.key].command);
+        let held_by = next.and_then(|command| Some((command, self.check_room((step.tenant, command)).err()?)));
         let operation = &mut self.operations[place];
         operation.barred += barred;
+        operation.held_by = held_by;
         let touched = step.items[..applied].iter().filter_map(|item| target(item).map(|(_, task)| task.key));
         operation.touched.extend(touched);
         let progress = &mut operation.progress;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::record::{BulkStart, BulkState, Progress, Task};
+use crate::record::{BulkStart, BulkState, Name, Progress, Rejection, Task};
 
 /// A bulk operation.
 #[derive(Clone)]
@@ -19,6 +19,8 @@ pub(crate) struct Operation {
     pub(crate) touched: BTreeSet<u64>,
     /// The number of tasks that it has skipped because of their batches. The log does not name them.
     pub(crate) barred: usize,
+    /// The queue of the task for which its last step found no room, and the limit.
+    pub(crate) held_by: Option<(Name, Rejection)>,
 }
 
 /// A violation by a step: the property, a description, and the task.
@@ -31,6 +33,13 @@ impl Operation {
             && self.begin.tenant == begin.tenant
             && std::mem::discriminant(&self.begin.action) == std::mem::discriminant(&begin.action)
             && (own.is_empty() || other.is_empty() || own.iter().any(|command| other.contains(command)))
+    }
+
+    /// Whether it waits for room that a task of this queue would take.
+    pub(crate) fn awaits(&self, tenant: Name, command: Name) -> bool {
+        self.progress.state == BulkState::Running
+            && self.begin.tenant == tenant
+            && self.held_by.is_some_and(|(own, limit)| own == command || limit != Rejection::QueueFull)
     }
 
     pub(crate) fn has_ended(&self) -> bool {
