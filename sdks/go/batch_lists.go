@@ -98,7 +98,7 @@ type BatchResult struct {
 }
 
 // DecodeResult parses the result as [Task.DecodeResult] does. It fails if the task has not completed or the result is
-// missing, as that of a child batch is without [ResultOptions.Children].
+// missing. Without [ResultOptions.Children], it leaves target unchanged for a child batch.
 func (r *BatchResult) DecodeResult(target any) error {
 	switch {
 	case r.Skipped:
@@ -109,8 +109,6 @@ func (r *BatchResult) DecodeResult(target any) error {
 		return fmt.Errorf("codeq: task number %d of the batch has no result: it is %s", r.Number, r.State)
 	case r.ResultOmitted:
 		return fmt.Errorf("codeq: the server no longer keeps the result of task number %d of the batch", r.Number)
-	case r.ChildBatchID != "" && len(r.Result) == 0:
-		return fmt.Errorf("codeq: the result of the child batch %s is not included; read it with ResultOptions.Children", r.ChildBatchID)
 	}
 	return decodeResult(r.TaskID, r.Result, target)
 }

@@ -85,7 +85,7 @@ func TestRetryRepeatsNoChildAndNoStep(t *testing.T) {
 		sum := func(ctx context.Context, _ any) error {
 			for _, result := range collect(codeq.BatchResults(ctx)) {
 				var number int64
-				expect(t, "only the child batch is an error", result.DecodeResult(&number) != nil, result.ChildBatchID != "")
+				expect(t, "error", result.DecodeResult(&number), nil)
 				total.Add(number)
 			}
 			return nil

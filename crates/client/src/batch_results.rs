@@ -49,16 +49,19 @@ impl BatchResult {
     /// Parses the value that the handler has returned, as [`ResultRecord::value`](crate::ResultRecord::value) does.
     ///
     /// # Errors
-    /// There is no result, or it does not match `T`. An `Option` is `None` only if the handler returned nothing.
+    /// There is no result, or it does not match `T`. An `Option` is `None` for a task that has failed, is dead or was
+    /// cancelled, and for a child batch whose result was not requested. A skipped task is always an error.
     pub fn value<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         let because = |why: &str| Err(missing(&self.number.to_string(), why));
-        match self.result.as_deref() {
+        match value_of(self.result.as_deref()) {
             _ if self.result_omitted => because("it is no longer kept"),
             _ if self.skipped => because("it was skipped"),
             _ if self.no_result => because("no task that depends on all has completed in this child batch"),
-            _ if self.state != State::Completed => because("it has not completed"),
-            None if !self.child_batch_id.is_empty() => because("it is a child batch; read it with ResultsOf::Children"),
-            result => value_of(result),
+            Err(_) if self.state != State::Completed => because("it has not completed"),
+            Err(_) if self.result.is_none() && !self.child_batch_id.is_empty() => {
+                because("it is a child batch; read it with ResultsOf::Children")
+            }
+            parsed => parsed,
         }
     }
 }
@@ -160,8 +163,7 @@ mod tests {
         };
         assert_eq!(value(r#""state":"COMPLETED","result":{"value":7}"#), Some(Some(7)));
         assert_eq!(value(r#""state":"COMPLETED","result":{}"#), Some(None));
-        assert_eq!(value(r#""state":"DEAD""#), None);
-        assert_eq!(value(r#""state":"COMPLETED","childBatchId":"b""#), None);
+        assert_eq!(value(r#""state":"DEAD""#), Some(None));
         assert_eq!(value(r#""state":"COMPLETED","resultOmitted":true"#), None);
         assert_eq!(value(r#""state":"COMPLETED","noResult":true"#), None);
         assert_eq!(value(r#""state":"CANCELLED","skipped":true"#), None);

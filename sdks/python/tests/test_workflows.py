@@ -117,9 +117,7 @@ def test_a_retry_neither_adds_children_again_nor_repeats_a_step(app: Codeq, fini
     assert results(app, batch)[1] == {"value": 213}
     assert [each.depends_on_all for each in app.batches.tasks(batch.id)][:2] == [False, True]
     ended = list(app.batches.results(batch.id))
-    assert [(each.number, each.value) for each in ended[:-1]] == [(0, 200), (2, 1), (3, 2), (4, 10)]
-    with pytest.raises(MissingResult, match=r"number 5 .* children=True"):
-        _ = ended[-1].value
+    assert [(each.number, each.value) for each in ended] == [(0, 200), (2, 1), (3, 2), (4, 10), (5, None)]
     assert [each.value for each in app.batches.results(str(ended[-1].child_batch_id))] == [1000]
 
 
@@ -149,7 +147,7 @@ def test_a_coroutine_resumes_and_adds_a_long_list(app: Codeq, finish: Finish, mo
 
     @app.task("python.agrow.sum")
     async def total() -> int:
-        return sum([each.value async for each in current_job().batch_results() if not each.child_batch_id])
+        return sum([each.value or 0 async for each in current_job().batch_results()])
 
     batch = finish(app.batches.create([root.prepare(), total.prepare().after_all()]))
     assert (batch.counts.completed, fetched, results(app, batch)[1]) == (11, [1], {"value": 38})
@@ -264,8 +262,6 @@ def test_each_dependency_says_what_a_failure_means(app: Codeq, finish: Finish) -
     )
     assert list(app.batches.tasks(batch.id))[3].depends_on == (0, 1, 2)
     assert [each.state for each in app.batches.results(batch.id)] == ["COMPLETED", "FAILED", "CANCELLED", "COMPLETED"]
-    with pytest.raises(MissingResult, match="it is FAILED"):
-        sum(each.value or 0 for each in app.batches.results(batch.id))
 
 
 def test_a_failed_child_batch_fails_its_parent(app: Codeq, finish: Finish) -> None:

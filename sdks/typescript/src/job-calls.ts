@@ -11,7 +11,7 @@ import { CodeqError, PermanentError } from "./errors.js";
 import type { ChildBatchOptions, ChildOptions, Job, JobCalls } from "./handlers.js";
 import { type JsonSettings, parse, stringify } from "./json.js";
 import type { Lines } from "./logs.js";
-import { allGuarded } from "./missing-results.js";
+import { guarded } from "./missing-results.js";
 import { type Part, partKey, split, textOf } from "./parts.js";
 
 /** The server's limit for a name in the saved state. */
@@ -143,7 +143,7 @@ async function* batchResults(link: Link, options: BatchResultOptions): AsyncGene
   let cursor: string | undefined;
   do {
     const page = await link.results(cursor, options);
-    yield* allGuarded(page.results);
+    yield* page.results.map(guarded);
     cursor = page.nextCursor;
   } while (cursor !== undefined);
 }

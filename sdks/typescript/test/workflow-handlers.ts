@@ -36,7 +36,7 @@ export async function grow(queue: string, job: Job): Promise<object> {
 
 export async function total(_: unknown, job: Job): Promise<number> {
   let sum = 0;
-  for await (const { result, childBatchId } of job.batchResults<{ value: number }>()) if (!childBatchId) sum += result!.value;
+  for await (const { result } of job.batchResults<{ value: number }>()) sum += result?.value ?? 0;
   return sum;
 }
 

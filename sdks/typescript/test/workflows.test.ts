@@ -66,7 +66,6 @@ for (const mode of ["server", "test mode", "process", "thread"] as const) {
     assert.deepEqual(sum, { value: 213 });
     const results = await all(codeq.batches.results(batch.batchId));
     assert.deepEqual(results.map(({ number }) => number), [0, 2, 3, 4, 5]);
-    assert.throws(() => results[4]?.state === "COMPLETED" && results[4].result, /option children/);
     const child = await codeq.batches.get(results[4]?.childBatchId ?? "");
     assert.deepEqual([child.parentId, child.called.map(({ when }) => when)], [batch.batchId, ["succeeded"]]);
   });
@@ -116,12 +115,6 @@ for (const mode of ["server", "test mode"]) {
     assert.deepEqual([batch.state, await outcomes(codeq, batch)], ["FAILED", [{}, "FAILED", "CANCELLED", seen, "WAITING", {}, "CANCELLED", "WAITING"]]);
     const members = await all(codeq.batches.tasks(batch.batchId));
     assert.deepEqual([members[3]?.dependsOn, members[5]?.dependsOnAll], [[0, 1, 2], true]);
-    const read: unknown[] = [];
-    for await (const { result, state } of codeq.batches.results(batch.batchId)) read.push(state === "COMPLETED" ? result : state);
-    assert.deepEqual<unknown[]>(read, [{}, "FAILED", "CANCELLED", seen]);
-    await assert.rejects(async () => {
-      for await (const { result } of codeq.batches.results(batch.batchId)) read.push(result);
-    }, /it is FAILED/);
   });
 
   test(`a handler adds a list with equal parts once (${mode})`, async () => {

@@ -108,20 +108,3 @@ fn a_missing_result_is_an_error() {
         assert_eq!((end.status, end.output.contains("4711")), (Some(status), has_result), "{options}: {end:?}");
     }
 }
-
-/// Goal: a failed task or a child batch gives an empty field only beside the field that explains it.
-#[test]
-fn an_empty_result_needs_its_cause() {
-    let failed = json!({"results": [{"number": 0, "state": "DEAD"}]});
-    let child = json!({"results": [{"number": 0, "state": "COMPLETED", "childBatchId": "c"}]});
-    for (page, options, status) in [
-        (&failed, "--field result.n", 1),
-        (&failed, "--field state,result.n", 0),
-        (&failed, "-o json", 0),
-        (&child, "--field state,result.n", 1),
-        (&child, "--field childBatchId,result.n", 0),
-    ] {
-        let end = run_against(&format!("batch results b {options}"), "200 OK", page);
-        assert_eq!(end.status, Some(status), "{options}: {end:?}");
-    }
-}

@@ -2,7 +2,7 @@
 import { checkNames, seconds } from "../checks.js";
 import type { Handlers, PayloadFor } from "../handlers.js";
 import type { Middleware } from "../middleware.js";
-import { allGuarded } from "../missing-results.js";
+import { guarded } from "../missing-results.js";
 import { partKey, split } from "../parts.js";
 import { randomKey } from "../random.js";
 import type { CreateOptions, RoomLimit } from "../task.js";
@@ -128,8 +128,7 @@ export interface BatchResult<Result = unknown> extends Pick<BatchMember, "number
   state: "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
   /**
    * The result of a completed task, and with the option `children` of a child batch. With `resultOmitted`, `noResult` or
-   * `skipped`, reading it throws a `CodeqError` with the code `result_not_found`. So it does for a failed task unless you read
-   * `state`, and for a child batch without that option unless you read `childBatchId`.
+   * `skipped`, reading it throws a `CodeqError` with the code `result_not_found`.
    */
   result?: Result;
   /** Whether the task has completed, but the server no longer keeps its result. */
@@ -224,7 +223,7 @@ export class Batches<H = Handlers> {
   /** Yields the ended tasks in their order. */
   async *results<Result = unknown>(id: string, options: BatchResultOptions = {}): AsyncGenerator<BatchResult<Result>, void> {
     const results = this.#routes.pages<BatchResult<Result>>(pathOf("batches", id, "results"), "results", resultsQuery(options));
-    yield* allGuarded(results);
+    for await (const ended of results) yield guarded(ended);
   }
 
   /** Runs an ended task again, and then its dependents. `task` is its name or number. */

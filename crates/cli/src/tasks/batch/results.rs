@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{anyhow, bail};
 use api::v1::resources::BatchResult;
 use clap::Args;
 use client::Client;
@@ -43,17 +43,9 @@ pub(super) async fn list_results(client: Client, args: &ResultsArgs) -> Result<(
             (Format::Fields(fields), _) if !fields.has("result") => {}
             (Format::Table, _) => omitted.set(omitted.get() + u32::from(task.result_omitted)),
             (_, Some(why)) => bail!("the result of task {} is missing ({why}); {ADVICE}", task.number),
-            _ if find(item, "result").is_some() => {}
-            // A script that selects the cause can tell such a line from an empty result.
-            (Format::Fields(fields), None) => {
-                let (cause, why) = if task.state == "COMPLETED" {
-                    ("childBatchId", "a child batch needs --include children")
-                } else {
-                    ("state", "it has not completed")
-                };
-                ensure!(fields.has(cause), "the result of task {} is missing ({why}); {ADVICE}", task.number);
-            }
-            (Format::Json, None) => empty.set(empty.get() + 1),
+            // Scripts of version 0.4 expect an empty line for a failed task and for a child batch.
+            (Format::Fields(_), None) => empty.set(empty.get() + u32::from(find(item, "result").is_none())),
+            (Format::Json, None) => {}
         }
         Ok(())
     };

@@ -155,18 +155,13 @@ class BatchResult:
     def value(self) -> Any:
         """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint.
 
-        Raises `MissingResult` if the task has not completed or its result is missing.
+        Raises `MissingResult` if the task was skipped or its result is missing. After a failure, it is `None`.
         """
-        causes = {
-            "it was skipped": self.skipped,
-            f"it is {self.state}": self.state != "COMPLETED",
-            "the server no longer keeps it": self.result_omitted,
-            "it is a child batch without a final task": self.no_result,
-            "it is a child batch; read it with children=True": self.child_batch_id and self.result is None,
-        }
-        for why, applies in causes.items():
-            if applies:
-                raise MissingResult(f"task number {self.number} of the batch has no result: {why}")
+        if self.skipped or self.no_result:
+            why = "it was skipped" if self.skipped else "it is a child batch without a final task"
+            raise MissingResult(f"task number {self.number} of the batch has no result: {why}")
+        if self.result_omitted:
+            raise MissingResult(f"the server no longer keeps the result of task number {self.number} of the batch")
         return unwrapped(self.result)
 
 

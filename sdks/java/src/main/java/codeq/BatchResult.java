@@ -58,7 +58,8 @@ public final class BatchResult {
     }
 
     /**
-     * Parses the result as {@link Task#result(Class)} does. That of a child batch needs {@link Batches.Include#CHILDREN}.
+     * Parses the result as {@link Task#result(Class)} does. Without {@link Batches.Include#CHILDREN}, it returns null
+     * for a child batch.
      *
      * @throws CodeqException if the task has not completed or the result is missing
      */
@@ -79,8 +80,6 @@ public final class BatchResult {
             throw CodeqException.invalid("task number " + number() + " of the batch has no result: it is " + data.state());
         } else if (isResultOmitted()) {
             throw CodeqException.invalid("the server no longer keeps the result of task number " + number() + " of the batch");
-        } else if (childBatchId() != null && data.result() == null) {
-            throw CodeqException.invalid("task number " + number() + " of the batch is a child batch; read it with Include.CHILDREN");
         }
         return new Values(codeq, taskId()).result(data.result(), type);
     }

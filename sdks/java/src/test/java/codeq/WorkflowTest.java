@@ -86,9 +86,7 @@ class WorkflowTest {
         assertEquals(List.of(1, 4, 113), List.of(steps.get(), leaves.get(), total.get()));
         var child = children.get(1);
         assertEquals(List.of(children.get(0).id(), batch.id(), "child"), List.of(child.id(), child.parentId(), child.name()));
-        var ofChild = codeq.batches().results(batch.id()).all().toList().get(4);
-        assertEquals(child.id(), ofChild.childBatchId());
-        assertThrows(CodeqException.class, () -> ofChild.result(Integer.class));
+        assertEquals(child.id(), codeq.batches().results(batch.id()).all().toList().get(4).childBatchId());
     }
 
     @Test
