@@ -20,7 +20,7 @@ use crate::process::Replica;
 use crate::upgrade;
 use crate::world::World;
 
-/// Maximum number of entries that a leader commits before it has applied a change of members.
+/// Maximum number of entries that a leader commits in the turn in which it applies a change of members.
 const UNAPPLIED_MAX: u64 = 20;
 
 /// The schedule clock may be ahead by this share of the true time in percent, for drift, and by this time in ms.
@@ -75,6 +75,11 @@ impl World {
         if status.consensus.role != Role::Leader {
             self.observed.leading.remove(&(n, shard));
             return;
+        }
+        if let Some(before) = self.observed.progress.get(&(n, shard)) {
+            let change = self.observed.change_before(shard, before.applied + 1);
+            let counted = self.observed.counted.entry((shard, change)).or_default();
+            *counted = commit.max(*counted);
         }
         let id = self.nodes[n].directory.id;
         let written = &self.nodes[n].directory.written[&shard];
@@ -221,7 +226,9 @@ impl World {
             voters.is_none_or(|configuration| configuration.voters.is_empty() || configuration.is_majority(has))
         };
         let last = self.observed.change_before(shard, index);
-        let earlier = (last > 0 && index - last <= UNAPPLIED_MAX).then(|| self.observed.change_before(shard, last));
+        let earlier = (last > 0).then(|| self.observed.change_before(shard, last)).filter(|earlier| {
+            index - last <= UNAPPLIED_MAX || self.observed.counted.get(&(shard, *earlier)) >= Some(&index)
+        });
         let latest = self.observed.change_before(shard, self.observed.committed_to(shard) + 1);
         let later = (latest > last && self.observed.configurations.contains_key(&(shard, latest))).then_some(latest);
         if !is_held(last) && !earlier.is_some_and(is_held) && !later.is_some_and(is_held) {

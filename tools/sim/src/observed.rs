@@ -22,6 +22,8 @@ pub(crate) struct Observations {
     pub changes: BTreeSet<(ShardId, u64)>,
     /// Members by the entry that has changed them; 0: the founders.
     pub configurations: BTreeMap<(ShardId, u64), Configuration>,
+    /// For each such entry, the last one that a leader has committed before it applied the next change.
+    pub counted: BTreeMap<(ShardId, u64), u64>,
     /// Leaders by term.
     pub leaders: BTreeMap<(ShardId, Term), u64>,
     /// Terms that began with an early election.
