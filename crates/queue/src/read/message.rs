@@ -1,6 +1,6 @@
 //! Splits the message of an error into its fixed text and its values, such as order numbers.
 //!
-//! A status code is fixed text. Only the words before a number can show that it is one: 404 is an order number too.
+//! A status code is fixed text. Only the words around a number can show that it is one: 404 is an order number too.
 
 /// Number of pieces of a message that count: about 100 words. A limit in bytes would depend on the values.
 const PIECES_MAX: usize = 200;
@@ -9,11 +9,14 @@ const PIECES_MAX: usize = 200;
 const BEFORE_STATUS: [&str; 7] = ["status", "status code", "status_code", "statuscode", "exit code", "errno", "signal"];
 
 /// After these words, a number from 400 to 599 is a status code.
-const BEFORE_HTTP_STATUS: [&str; 14] = [
+const BEFORE_HTTP_STATUS: [&str; 17] = [
     "http",
     "http/1.1",
     "http/2",
-    "code",
+    "http code",
+    "error code",
+    "response code",
+    "with code",
     "error",
     "response",
     "answered",
@@ -25,6 +28,9 @@ const BEFORE_HTTP_STATUS: [&str; 14] = [
     "responded with",
     "failed with",
 ];
+
+/// Before these words, a number from 400 to 599 is a status code.
+const AFTER_HTTP_STATUS: [&str; 2] = [" Client Error", " Server Error"];
 
 /// After these words, a quoted name without digits is a part of the program or of its database.
 const BEFORE_NAME: [&str; 7] =
@@ -60,7 +66,7 @@ fn quoted<'a>(before: &str, rest: &'a str) -> Option<Piece<'a>> {
     let is_fixed = if has_digit(inner) {
         // As in '402 Payment Required'.
         let (number, reason) = inner.split_once(' ').unwrap_or((inner, ""));
-        is_status(before, number) && !has_digit(reason)
+        is_status(before, number, "") && !has_digit(reason)
     } else {
         ends_with_any(before, &BEFORE_NAME)
     };
@@ -84,7 +90,7 @@ fn word<'a>(before: &str, rest: &'a str) -> Option<Piece<'a>> {
     };
     let text = &rest[..(0..bytes.len()).take_while(belongs).count()];
     let is_hexadecimal = text.len() >= 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let is_value = is_hexadecimal || (has_digit(text) && !is_status(before, text));
+    let is_value = is_hexadecimal || (has_digit(text) && !is_status(before, text, &rest[text.len()..]));
     (!text.is_empty()).then_some(Piece { text, is_value })
 }
 
@@ -92,10 +98,15 @@ fn has_digit(text: &str) -> bool {
     text.bytes().any(|byte| byte.is_ascii_digit())
 }
 
-fn is_status(before: &str, word: &str) -> bool {
+fn is_status(before: &str, word: &str, after: &str) -> bool {
     let Ok(number @ 0..1_000) = word.parse::<u16>() else { return false };
-    ends_with_any(before, &BEFORE_STATUS)
-        || ((400..600).contains(&number) && ends_with_any(before, &BEFORE_HTTP_STATUS))
+    // After another word, as in "coupon code", a code can be anything.
+    let head = before.trim_end_matches(|c: char| !c.is_alphanumeric()).trim_end_matches(char::is_alphanumeric);
+    let is_code = ends_with_any(before, &["code"]) && !head.trim_end().ends_with(char::is_alphabetic);
+    let is_http = is_code
+        || ends_with_any(before, &BEFORE_HTTP_STATUS)
+        || AFTER_HTTP_STATUS.iter().any(|words| after.starts_with(*words));
+    ends_with_any(before, &BEFORE_STATUS) || ((400..600).contains(&number) && is_http)
 }
 
 /// Returns whether the last words of `text` are one of `phrases`, in any letter case.
@@ -120,6 +131,8 @@ mod tests {
         for (message, expected) in [
             ("", ""),
             ("order 404 not found after 1.5s, balance -3.", "order # not found after #, balance #."),
+            ("402 Client Error for order 402", "402 Client Error for order #"),
+            ("bad coupon code 401 (code=402), error code 403", "bad coupon code # (code=402), error code 403"),
             ("KeyError: 404", "KeyError: #"),
             ("provider answered 402 for order 402", "provider answered 402 for order #"),
             ("HTTP 503 from 10.0.0.17:8080", "HTTP 503 from #"),
