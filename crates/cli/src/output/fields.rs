@@ -16,6 +16,9 @@ use crate::output::names;
 /// The members that `id` stands for: the first one that an item has.
 const ID_MEMBERS: [&str; 4] = ["id", "taskId", "operationId", "batchId"];
 
+/// Members of batches and operations that are usually absent, and so are no sign of a misspelling.
+const USUALLY_ABSENT: [&str; 5] = ["heldBy", "skippedBy", "inBatches", "counts.skipped", "finalTask"];
+
 /// The fields to print.
 #[derive(Args, Debug, PartialEq, Eq)]
 pub(crate) struct FieldArgs {
@@ -52,7 +55,8 @@ impl FieldArgs {
     /// Warns about each field that none of the items has.
     pub(crate) fn warn_about_absent(&self, items: &[&str]) {
         let Some(first) = items.first() else { return };
-        for name in self.fields.iter().filter(|name| items.iter().all(|item| select(item, name).is_none())) {
+        let expected = self.fields.iter().filter(|name| !USUALLY_ABSENT.contains(&name.as_str()));
+        for name in expected.filter(|name| items.iter().all(|item| select(item, name).is_none())) {
             let known: Vec<String> = members(first).into_keys().collect();
             output::note(&format!("warning: the output has no field {name:?}; it has {}", known.join(", ")));
         }

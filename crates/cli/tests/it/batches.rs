@@ -27,6 +27,7 @@ fn a_waiting_task_is_found_and_its_batch_repaired() {
     let id = server.line(&format!("batch create {tasks} --field id"));
     let (id, search) = (id.trim(), "task list --payload-contains 777123");
     let reference = format!("{id}.1");
+    assert_eq!(server.run(&["batch", "get", id, "--field", "heldBy"]).output.trim(), "");
     assert!(server.line(search).contains(&reference));
     assert_eq!(server.line(&format!("{search} --field id")).trim(), "");
     assert_eq!(server.line(&format!("{search} --waiting --field id")).trim(), reference);

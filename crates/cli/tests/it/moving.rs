@@ -131,13 +131,15 @@ fn nothing_is_dropped_in_silence() {
     let (source, target) = (MemoryServer::start(&[]), MemoryServer::start(&[]));
     source.create("mail", "1", &["--max-attempts", "2"]);
     source.json(&["task", "claim", "mail"]);
-    post(&source, "/batches", r#"{"tasks": [{"command": "part", "payload": 1}]}"#);
+    let last = r#"{"command": "part", "payload": 2, "dependsOnAll": true}"#;
+    post(&source, "/batches", &format!(r#"{{"tasks": [{{"command": "part", "payload": 1}}, {last}]}}"#));
     fails(&source, &["export", &file], "is leased");
     fails(&source, &["export", &file, "--queue", "part"], "belongs to a batch");
     fails(&source, &["export", &file, "--queue", "typo"], "no queue typo");
     assert!(!path.exists());
     let forced = format!("{:?}", source.run(&["export", &file, "--force"]));
     assert!(forced.contains("can run twice") && forced.contains("without the batch"), "{forced}");
+    assert!(forced.contains("other tasks do not move (1)"), "{forced}");
     fails(&source, &["export", &file, "--force"], "cannot create");
 
     let whole = std::fs::read_to_string(&path).expect("the file exists");

@@ -22,7 +22,7 @@ use crate::tasks::moving::file::{JsonText, Line, Schedule, Writer};
 use crate::tasks::moving::queue_export::{QueueExport, has_changed, live_tasks};
 use crate::tasks::moving::source_task::copy;
 use crate::tasks::pages::{Pages, parse};
-use crate::tasks::received::Members;
+use crate::tasks::received::{Members, ReceivedTask};
 
 /// The fields of a schedule beside its task.
 const RULE: [&str; 7] = ["cron", "intervalSeconds", "timeZone", "missed", "overlap", "startAt", "endAt"];
@@ -112,6 +112,7 @@ impl Export<'_> {
         for queue in &queues {
             tasks += self.write_queue(queue, &mut file).await?;
         }
+        self.check_waiting().await?;
         for (topic, members) in &policies {
             file.write(&Line::Policy { queue: topic.topic_name.clone(), policy: parse(members["policy"].get())? })?;
         }
@@ -171,6 +172,31 @@ impl Export<'_> {
             return Ok(0);
         }
         QueueExport::new(self.client, file, name, self.args.force).run().await
+    }
+
+    /// Fails, or warns with `--force`, if tasks for the exported queues wait in batches.
+    async fn check_waiting(&self) -> Result<(), CommandError> {
+        let query = vec![("state", "WAITING".to_owned()), ("order", "created".to_owned())];
+        let (mut pages, mut count) = (Pages::new("/v1/codeq/tasks", "tasks", query), 0_usize);
+        let queues = &self.args.queues;
+        loop {
+            let tasks = match pages.next::<ReceivedTask>(self.client).await {
+                // Servers before version 0.5 cannot list such tasks.
+                Err(CommandError::Request(error)) if error.code() == "invalid_filter" => None,
+                page => page?,
+            };
+            let Some(tasks) = tasks else { break };
+            let is_exported = |queue: &str| queues.is_empty() || queues.iter().any(|name| name == queue);
+            count += tasks.iter().filter(|source| is_exported(source.task().command)).count();
+        }
+        if count > 0 {
+            let what = format!("the tasks that wait in batches for room or for other tasks do not move ({count})");
+            if !self.args.force {
+                return Err(anyhow::anyhow!("{what}; let the batches end, cancel them, or use --force").into());
+            }
+            output::note(&format!("warning: {what}"));
+        }
+        Ok(())
     }
 
     /// Fails if a task was created or claimed since `before` was read. The move would lose it or run it twice.
