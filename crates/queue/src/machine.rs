@@ -135,7 +135,13 @@ impl QueueMachine {
             Op::Redrive(op) => redrive::redrive(store, op, observers),
             Op::Readmit(op) => redrive::readmit(store, op, observers),
             Op::Edit(op) => edit::edit(store, op, edit::Saved::Keep),
-            Op::Rewrite(op) => edit::edit(store, op, edit::Saved::Clear),
+            Op::Rewrite(op) => {
+                let outcome = edit::edit(store, op, edit::Saved::Clear)?;
+                if let (Outcome::Edited(task), Some(_)) = (&outcome, op.payload) {
+                    observers.update_batches(&store.context()).report_revision(task);
+                }
+                Ok(outcome)
+            }
             Op::Amend(op) => edit::amend(store, op),
             Op::Delete(op) => delete::delete(store, op, observers),
             Op::Discard(op) => delete::discard(store, op, observers),

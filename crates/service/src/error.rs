@@ -79,8 +79,11 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             "a worker holds a lease on the task; wait until the lease ends, or cancel the task",
         ),
         Rejection::OperationConflict { with } => {
-            let detail =
-                format!("operation {} changes the same queues; wait until it ends, or stop it", operation_text(with));
+            let detail = format!(
+                "operation {} can change the same queues (a filter without queues counts for all); wait until it \
+                 ends, or stop it",
+                operation_text(with)
+            );
             Problem::new(Code::OperationConflict, detail)
         }
         Rejection::NoOperation => Problem::new(

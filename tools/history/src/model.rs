@@ -946,6 +946,11 @@ impl Model {
                 None => self.become_ready(key),
             }
         }
+        let options = self.tasks[&key].options.values();
+        if edit.clears_saved && edit.payload.is_some() && options.waits_for_room {
+            self.item(key).options = Options::of(OptionValues { revision: options.revision + 1, ..options });
+            self.tell_batch(key, None);
+        }
         Ok(Answer::Edited(Box::new(self.view(edit.task).expect("it is live"))))
     }
 

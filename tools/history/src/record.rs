@@ -656,7 +656,7 @@ pub struct AddTasks {
 pub struct Recognition {
     /// The task.
     pub task: Option<Task>,
-    /// The run of the task in its batch.
+    /// The run of the task in its batch, plus its revision.
     pub run: u32,
     /// Identifies the attempt of the task.
     pub attempt: u64,
@@ -726,6 +726,9 @@ pub struct Report {
     /// The run of the task. For a child batch, the number of requests that have extended it.
     #[serde(default)]
     pub run: u32,
+    /// The revision of the task.
+    #[serde(default)]
+    pub revision: u32,
     /// The tenant of a redriven task that was created under the rules of version 0.5.
     #[serde(default)]
     pub tenant: Option<Name>,
@@ -849,6 +852,8 @@ pub struct OptionValues {
     pub part: Option<(u64, u32)>,
     /// The number of earlier tasks that its batch has created for this number.
     pub run: u32,
+    /// How often a new payload has discarded its children.
+    pub revision: u32,
     /// The task of a batch enters its queue only if that has room.
     pub waits_for_room: bool,
     /// Digests of the names and the values that its attempts have saved, ascending.

@@ -275,7 +275,7 @@ impl World {
         let leads = move |world: &World| world.nodes[n].epoch == epoch && world.led(n).contains(&home);
         self.propose(n, home, op, move |world, response| match outcome_of(response) {
             Some(Outcome::Added(Addition::Done { id, .. })) if id != target => world.reach("batch-recognised"),
-            Some(Outcome::Done | Outcome::Added(Addition::Done { .. })) => {
+            Some(Outcome::Done | Outcome::Added(Addition::Done { .. } | Addition::Unmatched(_))) => {
                 mark.into_iter().for_each(|mark| world.reach(mark));
             }
             Some(Outcome::Added(Addition::Dormant(child))) if leads(world) => world.wake_batch(n, child),

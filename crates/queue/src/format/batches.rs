@@ -88,6 +88,20 @@ pub(crate) fn maybe_run(r: &mut Reader<'_>) -> Result<Option<PartRun>, Malformed
 /// Precedes fields that version 0.4 does not have, in a place where that version has a flag.
 pub(crate) const MORE: u8 = 2;
 
+/// Precedes a revision above 0, in the place of a flag or of a stage.
+const REVISED: u8 = 9;
+
+pub(crate) fn put_revision(revision: u32, bytes: &mut Vec<u8>) {
+    if revision > 0 {
+        bytes.put_u8(REVISED);
+        bytes.put_varint(revision.into());
+    }
+}
+
+pub(crate) fn revision(r: &mut Reader<'_>) -> Result<u32, Malformed> {
+    if has_marker(REVISED, r) { r.narrow() } else { Ok(0) }
+}
+
 /// Reads the next byte if it is `marker`. Returns whether it is.
 pub(crate) fn has_marker(marker: u8, r: &mut Reader<'_>) -> bool {
     r.rest().first() == Some(&marker) && r.u8().is_ok()
@@ -149,6 +163,7 @@ impl Addition {
         let (id, kind) = match self {
             Addition::Done { id, has_discarded } => (id, u8::from(*has_discarded)),
             Addition::Dormant(id) => (id, 2),
+            Addition::Unmatched(id) => (id, 3),
         };
         bytes.extend_from_slice(id);
         bytes.put_u8(kind);
@@ -159,6 +174,7 @@ impl Addition {
         match r.u8()? {
             kind @ (0 | 1) => Ok(Addition::Done { id, has_discarded: kind == 1 }),
             2 => Ok(Addition::Dormant(id)),
+            3 => Ok(Addition::Unmatched(id)),
             _ => Err(Malformed),
         }
     }
@@ -189,6 +205,7 @@ impl Report {
             put_flag(self.tenant.is_some(), bytes);
             self.tenant.iter().for_each(|tenant| bytes.put_bytes(tenant.as_bytes()));
         }
+        put_revision(self.revision, bytes);
         put_maybe_id(self.task.as_ref(), bytes);
         bytes.put_option(self.state.map(|state| state as u64));
         put_result(self.result.as_ref(), bytes);
@@ -200,6 +217,7 @@ impl Report {
             report.run = r.narrow()?;
             report.tenant = if flag(r)? { Some(r.text()?.into()) } else { None };
         }
+        report.revision = revision(r)?;
         Ok(Report { task: maybe_id(r)?, state: named(&State::NAMES, r)?, result: result(r)?, ..report })
     }
 }

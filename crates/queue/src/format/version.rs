@@ -166,11 +166,12 @@ impl BatchPart {
             ancestors,
             waits_for_room,
             run,
+            revision,
             parent,
         } = self;
         let own = latest([
             (*is_admitted || *reports_result || !ancestors.is_empty(), V0_4),
-            (*waits_for_room || *run > 0 || parent.is_some(), V0_5),
+            (*waits_for_room || *run > 0 || *revision > 0 || parent.is_some(), V0_5),
         ]);
         depends_on.iter().map(Dependency::since).fold(own, Version::max)
     }
@@ -275,8 +276,8 @@ impl BatchOp<'_> {
             BatchOp::Add(add) if add.absent_at > Index(0) || add.is_extended() => V0_4,
             BatchOp::Add(add) => add.tasks.iter().map(|new| new.task.since()).fold(ALWAYS, Version::max),
             BatchOp::Cancel { .. } => ALWAYS,
-            BatchOp::Report(Report { id: _, number, task: _, state: _, result: _, run, tenant }) => {
-                latest([(*number == Report::OF_PARENT || *run > 0 || tenant.is_some(), V0_5)])
+            BatchOp::Report(Report { id: _, number, task: _, state: _, result: _, run, revision, tenant }) => {
+                latest([(*number == Report::OF_PARENT || *run > 0 || *revision > 0 || tenant.is_some(), V0_5)])
             }
             BatchOp::AdoptReruns | BatchOp::Held(_) | BatchOp::Withdraw { .. } | BatchOp::Skip { .. } => V0_5,
             BatchOp::Rerun(rerun) => rerun.definitions.iter().map(|(_, task)| task.since()).fold(V0_5, Version::max),

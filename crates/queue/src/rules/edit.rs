@@ -5,7 +5,7 @@ use crate::format::record::{self, RecordPlace};
 use crate::format::tables::DEAD;
 use crate::rules::limits::check_payload;
 use crate::state::ended::Redrivable;
-use crate::state::packed::Field;
+use crate::state::packed::{Field, Packed};
 use crate::state::task::{Due, Slot, Stage};
 use crate::task::events::HistoryNote;
 use crate::task::store::TaskStore;
@@ -47,6 +47,9 @@ pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>, saved: Saved) -> Resu
     }
     if let Some(payload) = edit.payload {
         store.replace_payload(slot, payload);
+        if saved == Saved::Clear {
+            disown_children(store, slot);
+        }
     }
     if saved == Saved::Clear && store.tasks().get(slot).reports().is_some() {
         store.change_extras(slot, |extras| extras.change_reports(|reports| reports.saved.clear()));
@@ -73,6 +76,18 @@ pub(crate) fn edit_delayed(store: &mut TaskStore, change: &Edit<'_>, saved: Save
     match store.live(change.tenant, change.task).map(|slot| store.tasks().get(slot).state()) {
         Some(State::Delayed) => edit(store, change, saved),
         _ => Err(Rejection::RecordChanged),
+    }
+}
+
+/// Raises the revision of a task of a batch.
+fn disown_children(store: &mut TaskStore, slot: Slot) {
+    let Some(extras) = store.tasks().get(slot).extras.as_deref() else { return };
+    let Some(mut options) = extras.packed.options() else { return };
+    if options.disown_children() {
+        let fields = [Field::Webhook, Field::IdempotencyKey, Field::LastError];
+        let texts = fields.map(|field| (field, extras.packed.text(field).unwrap_or_default()));
+        let packed = Packed::new(&texts, Some(options));
+        store.change_extras(slot, |extras| extras.packed = packed);
     }
 }
 

@@ -7,7 +7,7 @@ use crate::types::id::TaskId;
 pub struct Recognition {
     /// The task, which its children name as their parent.
     pub task: Option<TaskId>,
-    /// The run of the task in its batch.
+    /// The run of the task in its batch, plus its revision.
     pub run: u32,
     /// A digest that differs between the attempts of the task.
     pub attempt: u64,

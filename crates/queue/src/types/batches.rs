@@ -260,9 +260,9 @@ pub enum Standing {
     Outdated,
     /// Its inputs have changed, but the batch lacks its definition. It counts as a failure.
     Lost,
-    /// The batch continues without it.
+    /// The batch continues without it. If it has dependents, it first waits for its own dependencies.
     Skipped,
-    /// The run that has added it was discarded.
+    /// The run that has added it was discarded, or has received another payload.
     Superseded,
 }
 
@@ -293,6 +293,8 @@ pub enum Addition {
         /// Some of the request had no effect: a key belongs to other content, or the child batch cannot change.
         has_discarded: bool,
     },
+    /// This child batch is new, and may double one of an earlier attempt for which this attempt has not asked.
+    Unmatched(BatchId),
     /// Nothing has changed. This child batch must wake first, because it may be the one in the request.
     Dormant(BatchId),
 }
@@ -392,6 +394,8 @@ pub struct Report {
     pub result: Option<Arc<[u8]>>,
     /// The run of the task. For a child batch, the number of later requests that have extended it.
     pub run: u32,
+    /// The [revision](crate::options::BatchPart::revision) of the task.
+    pub revision: u32,
     /// The tenant of a redriven task, with which the home can cancel it after its batch has closed.
     pub tenant: Option<Arc<str>>,
 }

@@ -161,6 +161,9 @@ pub struct BatchPart {
     /// The number of earlier tasks that the batch has created for this number and discarded.
     #[serde(skip_serializing_if = "is_zero")]
     pub run: u32,
+    /// How often a new payload has discarded its children, also in earlier runs.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub revision: u32,
     /// The id of the task that has added it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent: Option<Box<str>>,
@@ -264,6 +267,13 @@ impl TaskMetadata {
         if let Some(others) = options.take_if(|options| !options.saved.is_empty()) {
             *options = TaskMetadata { saved: BTreeMap::new(), ..Arc::unwrap_or_clone(others) }.stored();
         }
+    }
+
+    /// Raises [`BatchPart::revision`], if the task has a batch that knows its children. Returns whether it has.
+    pub fn disown_children(&mut self) -> bool {
+        let Some(part) = self.batch.as_mut().filter(|part| part.waits_for_room) else { return false };
+        part.revision += 1;
+        true
     }
 
     /// Returns the details of the error of a task with these options. They are empty if it has none.

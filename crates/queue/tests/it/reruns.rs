@@ -9,7 +9,7 @@ use queue::batches::{
     AddTasks, Addition, BatchLimits, BatchOp, BatchState, ChildMatch, HOLDS_SHOWN_MAX, Held, Identity, NewPart, Parent,
     PartRun, Recognition, RedriveBar, Rerun, RoomLimit, Standing, When, redrive_bar,
 };
-use queue::op::{Create, End};
+use queue::op::{Create, Edit, End};
 use queue::outcome::Grant;
 use queue::{Answer, Op, Outcome, Query, Rejection, State, TaskId};
 
@@ -260,7 +260,8 @@ fn a_cancelled_child_batch_stays_cancelled() {
 /// Goal: a request is compared with four child batches that share a task with it, and not with a fifth.
 #[test]
 fn the_search_among_overlapping_child_batches_is_bounded() {
-    for (others, receiver) in [(3_u8, 14), (4, 19)] {
+    let extended = Addition::Done { id: id(14), has_discarded: false };
+    for (others, addition) in [(3_u8, extended), (4, Addition::Unmatched(id(19)))] {
         let mut shard = current();
         create(&mut shard, 1, vec![task("", &[])]);
         let parent = claim(&mut shard, "w").unwrap();
@@ -275,7 +276,7 @@ fn the_search_among_overlapping_child_batches_is_bounded() {
             ask(1, number + 1, &[number, 50]);
         }
         ask(1, others + 1, &[others]);
-        let expected = Outcome::Added(Addition::Done { id: id(receiver), has_discarded: false });
+        let expected = Outcome::Added(addition);
         assert_eq!(ask(2, 9, &[0, 1, 2, 3, 4]), expected);
     }
 }
@@ -381,4 +382,37 @@ fn held_tasks_count_as_waiting() {
     assert_eq!(batch.progress.unwrap().held_by.len(), HOLDS_SHOWN_MAX);
     shard.apply(&Op::Batch(BatchOp::Cancel { tenant: "acme", id: id(1) }));
     assert_eq!(view(&shard, 1).unwrap().in_transit, queues.len());
+}
+
+/// Goal: the dependent of a skipped task still waits for the dependency of that task, also after a restart.
+#[test]
+fn a_skip_keeps_the_order() {
+    let mut shard = current();
+    create(&mut shard, 1, vec![task("a", &[]), task("b", &["a"]), task("c", &["b"])]);
+    apply(&mut shard, BatchOp::Skip { tenant: "acme", id: id(1), number: 1 });
+    shard.restart();
+    assert_eq!(states(&shard, 1), [RUNS, None, None]);
+    complete(&mut shard, "1");
+    assert_eq!(states(&shard, 1), [DONE, CANCELLED, RUNS]);
+}
+
+/// Goal: a new payload supersedes the children of a task and frees their names, also after a restart.
+#[test]
+fn a_revision_survives_a_restart() {
+    let mut shard = current();
+    create(&mut shard, 1, vec![task("p", &[])]);
+    let parent = claim(&mut shard, "w").unwrap();
+    add(&mut shard, children(&parent, 1, None, vec![task("x", &["p"])]));
+    let key = parent.task.id.key;
+    shard.apply(&Op::Cancel { tenant: "acme", task: key, reason: "", force: true });
+    redrive(&mut shard, parent.task.id);
+    let payload = Some(b"2".as_slice());
+    let edit =
+        Edit { tenant: "acme", task: key, priority: None, schedule: None, payload, max_attempts: None, webhook: None };
+    shard.apply(&Op::Rewrite(edit));
+    shard.restart();
+    let parent = claim(&mut shard, "w").unwrap();
+    add(&mut shard, children(&parent, 2, None, vec![task("x", &["p"])]));
+    finish(&mut shard, &parent);
+    assert_eq!(states(&shard, 1), [DONE, CANCELLED, RUNS]);
 }

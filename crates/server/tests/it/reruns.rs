@@ -183,3 +183,55 @@ async fn a_rerun_needs_the_records_of_its_tasks() {
     assert_eq!(show(&client, &batch, "").await["counts"]["completed"], 1);
     server.stop().await;
 }
+
+/// Goal: a redrive with another payload replaces the children, also those with keys, unless it keeps the saved state.
+#[tokio::test]
+async fn a_new_payload_discards_the_children() {
+    let server = Running::open().await;
+    let client = server.client();
+    let batch = client.post("/batches", json!({"tasks": [task("root")]})).await.expect(201);
+    for (edition, saved, expected) in [(2, Some("keep"), 2), (3, None, 2), (4, None, 4)] {
+        let root = claim(&client, "root").await;
+        let body = json!({"tasks": [{"command": "child", "payload": edition, "key": "k", "dependsOnAll": true}]});
+        let add = async || report(&client, &root, "children", body.clone()).await.status;
+        until("the batch accepts the child", add, |status| *status == 200).await;
+        let tasks = &show(&client, &batch, "/tasks?include=payload").await["tasks"];
+        assert_eq!(json!([tasks[1]["payload"], tasks[2]]), json!([expected, null]));
+        report(&client, &root, "result", json!({"status": "FAILED", "error": "no"})).await.expect(200);
+        let path = format!("/tasks/{}/redrive", text(&root, "id"));
+        let redriven = client.post(&path, json!({"payload": edition, "savedState": saved})).await.expect(200);
+        assert_eq!(redriven["warnings"].is_array(), saved.is_none());
+    }
+    server.stop().await;
+}
+
+/// Goal: a task that runs again after the redrive of its dependency has the payload that an operator gave it.
+#[tokio::test]
+async fn another_run_keeps_an_edited_payload() {
+    let server = Running::open().await;
+    let client = server.client();
+    let tasks = [step("a", &[]), with(step("b", &["a"]), &json!({"ifFailed": "run"}))];
+    client.post("/batches", json!({"tasks": tasks})).await.expect(201);
+    let (a, b) = (fail(&client, "a").await, fail(&client, "b").await);
+    client.post(&format!("/tasks/{b}/redrive"), json!({"payload": 7})).await.expect(200);
+    let edited = work(&client, "b", &json!({})).await;
+    client.post(&format!("/tasks/{a}/redrive"), json!({})).await.expect(200);
+    work(&client, "a", &json!({})).await;
+    assert_eq!(work(&client, "b", &json!({})).await["payload"], edited["payload"]);
+    server.stop().await;
+}
+
+/// Goal: a retry whose child batch lacks a task gets a warning, whichever task that is.
+#[tokio::test]
+async fn a_child_batch_that_may_be_doubled_has_a_warning() {
+    let server = Running::open().await;
+    let client = server.client();
+    client.post("/batches", json!({"tasks": [task("root")]})).await.expect(201);
+    for (tasks, warns) in [(vec![task("a"), task("b")], false), (vec![task("b")], true)] {
+        let root = claim(&client, "root").await;
+        let added = report(&client, &root, "children", json!({"batch": {"tasks": tasks}})).await.expect(200);
+        assert_eq!(added["warnings"][0]["field"] == "batchKey", warns);
+        report(&client, &root, "abandon", json!({})).await.expect(200);
+    }
+    server.stop().await;
+}

@@ -64,8 +64,8 @@ async fn a_waiting_task_is_read_and_found() {
     server.stop().await;
 }
 
-/// Goal: when one limit is raised and another one applies, all reads name the second. A bulk cancellation warns that it
-/// leaves the tasks.
+/// Goal: when one limit is raised and another one applies, all reads name the second. A bulk cancellation includes
+/// the tasks, which then have no record for a rerun.
 #[tokio::test]
 async fn held_tasks_name_the_present_limit() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -86,7 +86,11 @@ async fn held_tasks_name_the_present_limit() {
     let members = client.get(&format!("/v1/codeq/batches/{id}/tasks")).await.expect(200);
     assert_eq!(members["tasks"][2]["heldBy"], "maxTasks");
     let cancelled = client.post("/tasks/cancel", json!({"filter": {"command": "one"}})).await.expect(202);
-    assert!(text(&cancelled["warnings"][0], "detail").contains("match: 2;"), "{cancelled}");
+    assert!(text(&cancelled["warnings"][0], "detail").contains("room: 2;"), "{cancelled}");
+    let members = client.get(&format!("/v1/codeq/batches/{id}/tasks")).await.expect(200);
+    assert_eq!(json!([members["tasks"][1]["state"], members["tasks"][2]["state"]]), json!(["CANCELLED", "CANCELLED"]));
+    let rerun = client.post(&format!("/batches/{id}/rerun"), json!({"task": 2})).await.expect(404);
+    assert!(text(&rerun, "detail").contains("before it entered its queue"), "{rerun}");
     server.stop().await;
 }
 

@@ -28,6 +28,9 @@ const VERSION_INTERVAL: Duration = Duration::from_millis(50);
 const DISCARDED: &str = "an earlier request of this task has used a key for other content, or for a child batch that \
                          can no longer change; the new content was not added";
 
+const UNMATCHED: &str = "this child batch is new, and one of an earlier attempt still counts; if they are meant to be \
+                         the same, their tasks run twice: send a batchKey in each attempt";
+
 /// A change of one batch.
 pub(super) struct Change<'a> {
     pub(super) shards: &'a Shards,
@@ -69,6 +72,10 @@ impl Change<'_> {
                         warnings.add("key", DISCARDED);
                     }
                     return Ok((position, batch));
+                }
+                (position, Ok(Some(Addition::Unmatched(id)))) => {
+                    warnings.add("batchKey", UNMATCHED);
+                    return Change { id, ..*self }.delivered(position, false).await;
                 }
                 (position, Ok(Some(Addition::Dormant(id)))) => wake(self.shards, id, self.at_least(position)).await?,
                 (_, Err(Rejection::RecordChanged)) => {}

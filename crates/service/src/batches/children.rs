@@ -70,7 +70,7 @@ impl Batches {
         check_count(tasks).map_err(locate)?;
         let copied: usize = tasks.iter().map(|json| json.get().len()).sum();
         let _room = self.rooms.batches.reserve(parsed_bytes(tasks) + copied).await?;
-        let id = task.id.to_string();
+        let id = adder_name(task);
         let children = Children::read(&id, tasks).map_err(locate)?;
         if children.has_keys() || batch_key.is_some() {
             self.shards.versions().require(V0_5)?;
@@ -122,7 +122,8 @@ fn recognition(
     children: &Children<'_>,
     child: Option<&BatchBody<'_>>,
 ) -> Recognition {
-    let run = task.options.as_ref().and_then(|options| options.batch.as_ref()).map_or(0, |part| part.run);
+    let run =
+        task.options.as_ref().and_then(|options| options.batch.as_ref()).map_or(0, |part| part.run + part.revision);
     let batch_key = body.batch_key.as_deref();
     let is_marked = batch_key.is_some() || children.has_keys() || children.has_occurrences;
     // Requests with different keys can have equal tasks on purpose, as the parts of a list from an SDK of 0.4 do.
@@ -136,6 +137,14 @@ fn recognition(
     let counts_equals = body.key.is_none() && child.is_none() && !children.has_occurrences;
     let unnumbered = if counts_equals { children.keyless.clone() } else { Vec::new() };
     Recognition { task: Some(task.id), run, attempt, tasks: children.identities.clone(), unnumbered, batch }
+}
+
+/// Returns the scope of all keys. With another revision, a task recognises none of its earlier children.
+fn adder_name(task: &TaskView) -> String {
+    match task.options.as_ref().and_then(|options| options.batch.as_ref()).map_or(0, |part| part.revision) {
+        0 => task.id.to_string(),
+        revision => format!("{} {revision}", task.id),
+    }
 }
 
 fn parent_of(task: &TaskView) -> ApiResult<Parent> {
@@ -174,7 +183,7 @@ fn request_key(
         Some(key) => format!("{} {}", lists.len(), check_key("key", key)?),
         None => format!("{};{}", lists.join(";"), body.batch_key.as_deref().unwrap_or_default()),
     };
-    Ok(idempotency::scope_digest(&task.tenant, &task.id.to_string(), &name))
+    Ok(idempotency::scope_digest(&task.tenant, &adder_name(task), &name))
 }
 
 fn sorted_digests(list: &[&RawValue]) -> String {

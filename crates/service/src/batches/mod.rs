@@ -6,11 +6,12 @@
 //! Reading order: `service` has the requests of producers, `children` those of running tasks, with their `identities`,
 //! and `reruns` those of operators. `members` checks their tasks, `changes` applies them, and `stored` finds a batch.
 //! `reads`, `items` and `list` return batches in the shapes of `resources`, `inputs` resolves the results on which a
-//! task depends, and `bars` says whether a task may be redriven.
+//! task depends, `bars` says whether a task may be redriven, and `edits` passes its new payload to its batch.
 
 pub mod bars;
 mod changes;
 mod children;
+pub(crate) mod edits;
 mod identities;
 pub(crate) mod inputs;
 mod items;

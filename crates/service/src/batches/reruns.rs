@@ -106,7 +106,7 @@ impl Batches {
         } else if part.state.is_none() && part.has_started {
             return Err(of_task(Code::NotFinished, "the task has started; cancel it first"));
         } else if !part.has_started && part.held.is_none() {
-            caller.warnings.add("task", "the task was waiting for others; its dependents no longer wait for those");
+            caller.warnings.add("task", "the task was waiting for others; any dependents still wait for those");
         }
         let position =
             change.repair(BatchOp::Skip { tenant: change.tenant, id: change.id, number: part.number }).await?;
@@ -187,10 +187,12 @@ async fn choose(change: &Change<'_>, caller: Caller<'_>, body: &PartChoiceBody<'
 async fn definition(item: Item<'_>) -> ApiResult<((u32, Option<Definition>), usize)> {
     let (number, found) = (item.part.number, item.definition().await?);
     if found.is_none() && item.part.state.is_some() {
-        let detail = format!(
-            "task {number} of the batch would run again, but it was purged or its retention time is over; skip the \
-             failed tasks, or create another batch"
-        );
+        let why = match item.part.task {
+            Some(_) => "it was purged or its retention time is over",
+            None => "it has ended before it entered its queue, and the batch has not kept its definition",
+        };
+        let advice = "skip the failed tasks, or create another batch";
+        let detail = format!("task {number} of the batch would run again, but {why}; {advice}");
         return Err(of_task(Code::TaskNotFound, &detail));
     }
     let bytes = found.as_ref().and_then(Definition::creation).map_or(0, |task| task.payload.len());

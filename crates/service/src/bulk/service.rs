@@ -15,9 +15,9 @@ use queue::bulk::{BulkId, BulkKind, BulkState, Operation, operation_text};
 use queue::version::V0_5;
 use tokio::sync::Notify;
 
-use crate::bulk::cleanup;
 use crate::bulk::parts::{Whole, operation_to_api, read_all};
 use crate::bulk::request::{Bounds, Request};
+use crate::bulk::{cleanup, held};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::reading::{Consistency, Observed, ReadOptions};
@@ -25,7 +25,7 @@ use crate::shards::Shards;
 use crate::shared_state::SharedState;
 use crate::tasks::warn_of_old_redrive;
 use crate::writing::{apply, refusal};
-use crate::{ids, operations, queries};
+use crate::{ids, operations};
 
 /// Starts and controls operations on many tasks.
 #[derive(Clone)]
@@ -114,7 +114,7 @@ impl Bulk {
             return Err(refusal(&Rejection::OperationConflict { with: other.sum.id }));
         }
         if matches!(plan.kind, BulkKind::Cancel | BulkKind::QueuePurge) {
-            self.warn_of_held_tasks(caller, &new).await?;
+            held::settle(&self.shards, plan, caller.warnings).await?;
         }
         let id = ids::random();
         let start = operations::bulk_start(plan.begin(id, new.json, *takes_all, &caller.principal.subject));
@@ -131,23 +131,6 @@ impl Bulk {
         self.wake.notify_one();
         let started = self.find(tenant, id, |_| Freshness::Linearizable).await?;
         Ok((positions, operation_to_api(&started.value.sum, caller.principal)))
-    }
-
-    /// Warns that tasks of batches will take the room that an operation makes in its queues.
-    async fn warn_of_held_tasks(&self, caller: Caller<'_>, new: &NewOperation<'_>) -> ApiResult<()> {
-        let commands = new.request.plan.filter.commands.iter().flatten().cloned().collect();
-        let (question, mut count) = (queries::held_count(caller.tenant().clone(), commands), 0_u64);
-        for shard in &new.shards {
-            count += self.shards.read(*shard, question.clone(), Freshness::STALE).await?.1;
-        }
-        if count > 0 {
-            let detail = format!(
-                "the operation leaves the tasks of batches that wait for room in its queues, even if they match: \
-                 {count}; find them with `codeq task list --state WAITING`, and skip them or cancel their batches"
-            );
-            caller.warnings.add("filter", detail);
-        }
-        Ok(())
     }
 
     /// Ends the parts of an operation that did not start in all shards.

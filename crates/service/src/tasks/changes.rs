@@ -18,6 +18,7 @@ use queue::{Payload, Rejection, State, TaskId, TaskView, record};
 
 use crate::admission::Refusal;
 use crate::batches::bars::redrive_bars;
+use crate::batches::edits::keep_payload;
 use crate::caller::Caller;
 use crate::checks::{self, RequestedTime};
 use crate::error::{LegacyErrorText, after_effect, task_not_found};
@@ -30,6 +31,11 @@ use crate::{find, queries};
 
 /// How many times to read the record of an ended task and try to replace it, if it changes in between.
 const RECORD_TRIES: u32 = 3;
+
+const CHILDREN_DISCARDED: &str = "any children that the task has added are discarded before it runs again, because \
+                                  the payload has changed and savedState is not keep";
+const CHILDREN_KEPT: &str = "the task is a callback or has started before version 0.5, so its batch ignores the new \
+                             payload: a later callback has the former one, and earlier children still count";
 
 impl Tasks {
     /// Cancels a task, or asks its worker to stop. Repeating a cancellation succeeds.
@@ -103,6 +109,7 @@ impl Tasks {
             match self.shards.submit(id.shard, &op).await? {
                 (position, Ok(task)) => {
                     saved.warn(caller.warnings);
+                    keep_payload(&self.shards, &task, payload, caller.warnings).await;
                     return Ok((position, task));
                 }
                 (_, Err(Rejection::KeyConflict { first })) => return Err(key_taken(first)),
@@ -137,8 +144,8 @@ impl Tasks {
         self.shards.check_running()?;
         // The shard cannot compare payloads: the former one may be only in the checkpoint.
         let saved = match (clears, edit.payload) {
-            (None, Some(_)) => SavedChange::of(&self.current(caller, id).await?.1, edit.payload, None),
-            _ => SavedChange { clears: clears == Some(true), is_unasked: false },
+            (None | Some(true), Some(_)) => SavedChange::of(&self.current(caller, id).await?.1, edit.payload, clears),
+            _ => SavedChange { clears: clears == Some(true), is_unasked: false, of_children: None },
         };
         let older_member = self.shards.node().behind(V0_5).filter(|_| clears.is_none());
         let rewrites = saved.clears && older_member.is_none();
@@ -152,6 +159,7 @@ impl Tasks {
                     ),
                     None => saved.warn(caller.warnings),
                 }
+                keep_payload(&self.shards, &task, edit.payload, caller.warnings).await;
                 if let Some(requested) = edit.max_attempts {
                     let rule = "a waiting task has at least one more attempt";
                     caller.warnings.changed("maxAttempts", requested, task.max_attempts, rule);
@@ -216,6 +224,7 @@ impl Tasks {
             match self.shards.submit(id.shard, &operations::amend(amend)).await? {
                 (position, Ok(task)) => {
                     saved.warn(caller.warnings);
+                    keep_payload(&self.shards, &task, edit.payload, caller.warnings).await;
                     return Ok((position, task));
                 }
                 (_, Err(Rejection::RecordChanged | Rejection::NotLive | Rejection::NotEnded)) => {}
@@ -271,6 +280,8 @@ struct SavedChange {
     clears: bool,
     /// The task loses values, and the request has not asked for that.
     is_unasked: bool,
+    /// The warning about the children that it may have added.
+    of_children: Option<&'static str>,
 }
 
 impl SavedChange {
@@ -280,7 +291,13 @@ impl SavedChange {
             |new: &[u8]| matches!(&task.payload, Payload::Resident(old) if without_space(old) == without_space(new));
         let clears = asked.unwrap_or_else(|| !payload.is_none_or(is_same));
         let has_values = task.options.as_ref().is_some_and(|options| !options.saved.is_empty());
-        SavedChange { clears, is_unasked: clears && has_values && asked.is_none() }
+        let part = task.options.as_ref().and_then(|options| options.batch.as_ref());
+        let of_children = match part.filter(|_| clears && payload.is_some()) {
+            Some(part) if part.waits_for_room => (asked.is_none() && task.attempts > 0).then_some(CHILDREN_DISCARDED),
+            Some(_) => Some(CHILDREN_KEPT),
+            None => None,
+        };
+        SavedChange { clears, is_unasked: clears && has_values && asked.is_none(), of_children }
     }
 
     fn warn(self, warnings: &Warnings) {
@@ -288,6 +305,9 @@ impl SavedChange {
             let detail = "the saved steps were cleared and will run again, because the payload has changed and \
                           savedState is not keep";
             warnings.add("savedState", detail);
+        }
+        if let Some(detail) = self.of_children {
+            warnings.add("payload", detail);
         }
     }
 }
@@ -318,6 +338,9 @@ fn changed_record(task: &TaskView, payload: Option<&[u8]>, max_attempts: Option<
     task.max_attempts = max_attempts.unwrap_or(task.max_attempts);
     if saved.clears {
         TaskMetadata::forget_saved(&mut task.options);
+        if let Some(options) = task.options.as_mut().filter(|_| payload.is_some()) {
+            Arc::make_mut(options).disown_children();
+        }
     }
     record::encoded(&task)
 }

@@ -50,6 +50,7 @@ impl Batch {
         let counts = !part.is_callback() && part.standing == Standing::Counted;
         let has_died = counts && matches!(report.state, Some(State::Failed | State::Dead));
         part.task = report.task;
+        part.revision = part.revision.max(report.revision);
         part.at = match report.state {
             None if part.exists() => PartState::Live,
             state => PartState::Ended(state.unwrap_or(State::Failed)),
@@ -123,7 +124,9 @@ impl Batch {
 
     /// Returns the state that the dependencies of a task demand.
     fn verdict(&self, part: &Part) -> PartState {
-        let named = || part.on.iter().map(|(on, if_failed)| (&self.parts[*on], *if_failed));
+        let mut on = part.on.clone();
+        on.retain(|(on, _)| part.standing != Standing::Skipped || self.parts[*on].standing != Standing::Superseded);
+        let named = || on.iter().map(|(on, if_failed)| (&self.parts[*on], *if_failed));
         let is_quiet = || !self.awaited().any(Part::runs);
         // A task can wait for one that is superseded, and so does not count as a failure itself.
         let has_failure = || self.awaited().any(|other| other.has_failed() || (other.waits() && is_quiet()));
@@ -152,6 +155,7 @@ impl Batch {
         match (self.verdict(part), is_blocked) {
             (PartState::Waiting, false) | (PartState::Ended(_), true) => return false,
             (_, true) => self.wait_again(number),
+            _ if part.standing == Standing::Skipped => self.end_skipped(number),
             (PartState::Started, false) => self.start(number),
             (cancelled, false) => {
                 let part = &mut self.parts[number];
@@ -175,6 +179,7 @@ impl Batch {
         let options = Options::of(OptionValues {
             part: Some((self.id, number as u32)),
             run: part.run,
+            revision: part.revision,
             waits_for_room: reruns && !part.is_callback(),
             ..new.task.options.values()
         });

@@ -44,9 +44,10 @@ impl Model {
             return Err(Rejection::RecordChanged);
         }
         self.change_batch(id, |batch| {
-            batch.leave_out(number, Standing::Skipped);
-            if batch.parts.iter().any(|part| part.depends_on(number)) && batch.awaited().any(Part::waits) {
-                batch.outdate_finals_after(number);
+            if batch.parts[number].waits() && batch.parts.iter().any(|part| part.depends_on(number)) {
+                batch.parts[number].standing = Standing::Skipped;
+            } else {
+                batch.end_skipped(number);
             }
             batch.proceed();
         });
@@ -112,6 +113,13 @@ impl Batch {
             part.at = PartState::Ended(State::Cancelled);
         } else if had_ended && !part.has_failed() {
             self.revoke(number);
+        }
+    }
+
+    pub(super) fn end_skipped(&mut self, number: usize) {
+        self.leave_out(number, Standing::Skipped);
+        if self.parts.iter().any(|part| part.depends_on(number)) && self.awaited().any(Part::waits) {
+            self.outdate_finals_after(number);
         }
     }
 

@@ -199,7 +199,7 @@ impl Model {
     /// Passes a report to the batch of the task with these options, if it has one.
     pub(super) fn report_part(&mut self, options: &OptionValues, report: Report) {
         let Some((id, number)) = options.part else { return };
-        let report = Report { id, number, run: options.run, ..report };
+        let report = Report { id, number, run: options.run, revision: options.revision, ..report };
         if home_of(id) == self.shard {
             self.hear(&report);
         } else {

@@ -29,10 +29,12 @@ impl Model {
         if batch.cancelled || part.is_callback() {
             return Err(Rejection::BatchSealed);
         }
-        if !part.runs() || part.child.is_some() || recognition.is_some_and(|all| all.run != part.run) {
+        let run = part.run + part.revision;
+        let is_other = |all: &Recognition| all.task.zip(part.task).is_some_and(|(asks, known)| asks != known);
+        if !part.runs() || part.child.is_some() || recognition.is_some_and(|all| all.run != run || is_other(all)) {
             return Err(Rejection::ParentEnded);
         }
-        let scope = (self.edition == Edition::V0_5).then_some((number as usize, part.run));
+        let scope = (self.edition == Edition::V0_5).then_some((number as usize, run));
         if request.is_new {
             return match recognition.and_then(|all| Some((all, self.find_child(request, all, batch)?))) {
                 Some((all, child)) => self.extend_child(request, all, id, &child),

@@ -114,6 +114,7 @@ impl Translate<judged::Report> for Report {
             task: self.task.translate(names),
             state: self.state.translate(names),
             run: self.run,
+            revision: self.revision,
             tenant: self.tenant.translate(names),
         }
     }

@@ -57,6 +57,9 @@ impl Translate<judged::Answer> for Outcome {
             Outcome::Added(Addition::Done { id, has_discarded }) => {
                 judged::Answer::Added { id: id.translate(names), has_discarded: *has_discarded }
             }
+            Outcome::Added(Addition::Unmatched(id)) => {
+                judged::Answer::Added { id: id.translate(names), has_discarded: false }
+            }
             Outcome::Added(Addition::Dormant(id)) => judged::Answer::ChildDormant(id.translate(names)),
             Outcome::Extended { remaining, cancel_requested, .. } => {
                 judged::Answer::Extended { remaining: remaining.translate(names), cancel_requested: *cancel_requested }

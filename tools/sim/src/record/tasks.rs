@@ -177,6 +177,7 @@ impl Translate<judged::Options> for TaskMetadata {
             unique: self.idempotency_mode.translate(names),
             part: self.batch.as_ref().and_then(|part| Some((batch_id(&part.id)?.translate(names), part.number))),
             run: self.batch.as_ref().map_or(0, |part| part.run),
+            revision: self.batch.as_ref().map_or(0, |part| part.revision),
             waits_for_room: self.batch.as_ref().is_some_and(|part| part.waits_for_room),
         })
     }

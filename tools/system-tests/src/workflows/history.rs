@@ -26,6 +26,8 @@ pub(super) struct Run {
     /// The largest number of steps that an attempt has added, and their child batch.
     pub(super) added: usize,
     pub(super) child: Option<String>,
+    /// The edition with which it was last live. Another one discards its children.
+    pub(super) live_edition: u64,
     /// The test has failed, cancelled or purged it, or let it expire, and it has not been live since.
     pub(super) is_broken: bool,
     /// The operator has requested another run.

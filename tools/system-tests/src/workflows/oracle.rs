@@ -121,8 +121,9 @@ impl Oracle<'_> {
     /// Returns the outcome of a step that does not start after the outcomes `before`.
     fn without_run(&self, batch: &Batch, step: usize, before: &[(Outcome, IfFailed)]) -> Option<Outcome> {
         // A skip ends when the run that has added the task is discarded, and the task leaves the batch.
-        let mut keys = batch.members.iter().map(|member| (batch.id.clone(), member.number));
-        if keys.any(|key| self.history.skipped.get(&key) == Some(&Some(step))) {
+        let is_skipped = |number: u64| self.history.skipped.get(&(batch.id.clone(), number)) == Some(&Some(step));
+        // A task that was skipped while it waited keeps its dependents behind its dependencies.
+        if batch.members.iter().any(|member| is_skipped(member.number) && member.state != "WAITING") {
             Some(Outcome::Skipped)
         } else if before.contains(&(Outcome::Failed, IfFailed::Cancel)) {
             Some(Outcome::Failed)

@@ -95,6 +95,9 @@ impl Trial {
         for task in after.live() {
             let run = self.history.run(&task.id)?;
             run.is_broken = false;
+            if run.live_edition != run.edition {
+                (run.live_edition, run.added, run.child) = (run.edition, 0, None);
+            }
             if task.is_leased() {
                 run.ahead_of.extend(change.entered().map(|other| other.id.clone()));
             }

@@ -12,7 +12,7 @@ use crate::features::batches::names::{Names, Scope};
 use crate::features::batches::part::{Asker, HeldResult, Part, PartSums, Recognised, Stage};
 use crate::features::batches::usage::Usage;
 use crate::format::create::{encoded_creation, plain_creation};
-use crate::types::batches::{AddTasks, BatchState, IfFailed, Report, RoomLimit, Standing};
+use crate::types::batches::{AddTasks, BatchState, IfFailed, PartRun, Report, RoomLimit, Standing};
 use crate::types::options::StoredResult;
 use crate::types::rejection::Rejection;
 use crate::types::task_state::State;
@@ -128,6 +128,11 @@ impl Batch {
     /// Returns for each identity in a request the part that stands for it. `None`: the task is new.
     pub(super) fn find_children(&self, request: &AddTasks<'_>) -> Vec<Option<u32>> {
         self.known.find(request, &self.parts)
+    }
+
+    /// Whether a task has a child batch for which only its other attempts have asked.
+    pub(super) fn has_unclaimed_batch(&self, adder: PartRun, asker: Asker) -> bool {
+        self.known.free(adder, None, asker).next().is_some()
     }
 
     /// Records who has asked for a part, and with which content.

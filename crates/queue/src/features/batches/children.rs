@@ -84,8 +84,11 @@ impl BatchUpdate<'_> {
         }
         let (batch, recognition) = (self.batches.resident.get(row), request.recognition.as_deref());
         batch.check_parent(parent.number)?;
-        let adder = PartRun { number: parent.number, run: batch.part(parent.number).tracking.run };
-        if recognition.is_some_and(|recognition| recognition.run != adder.run) {
+        let part = batch.part(parent.number);
+        let adder = PartRun { number: parent.number, run: part.tracking.generation() };
+        // The task of a discarded run can reach the same generation through an edit.
+        let is_other = |all: &Recognition| all.task.zip(part.task()).is_some_and(|(asks, known)| asks != known);
+        if recognition.is_some_and(|all| all.run != adder.run || is_other(all)) {
             return Err(Rejection::ParentEnded);
         }
         let scope = self.batches.rules().reruns.then_some(adder);
@@ -204,6 +207,9 @@ impl BatchUpdate<'_> {
         });
         let started_at = scope.and(Some(self.now)).unwrap_or_default();
         let is_discarded = scope.is_some_and(|adder| parent.is_discarded(adder));
+        let lacks_key =
+            request.recognition.as_ref().is_some_and(|all| matches!(all.batch, Some(ChildMatch::Content { .. })));
+        let may_double = lacks_key && scope.is_some_and(|adder| parent.has_unclaimed_batch(adder, Asker::of(request)));
         let child = Batch::new(header);
         let parts = if is_discarded { Vec::new() } else { child.parts_of(request, None)? };
         batches.check_limits(request.tenant, Some(parent_row), &[Part::new(self.shard, Stage::ChildRuns)])?;
@@ -217,6 +223,7 @@ impl BatchUpdate<'_> {
             }
         });
         self.change_batch(row, |child, rules| child.add(request, parts, rules));
-        Ok(Addition::Done { id: request.id, has_discarded: false })
+        let id = request.id;
+        Ok(if may_double { Addition::Unmatched(id) } else { Addition::Done { id, has_discarded: false } })
     }
 }

@@ -11,7 +11,7 @@ use crate::features::batches::header::{Details, Header, Paging};
 use crate::features::batches::part::{Asker, HeldResult, Origin, Part, Recognised, Request, Stage, Tracking};
 use crate::format::batches::{
     MORE, has_marker, if_failed, list, maybe_batch, maybe_id, maybe_number, maybe_run, named, put_flag,
-    put_maybe_batch, put_maybe_id, put_maybe_run, put_result, result, room_limit,
+    put_maybe_batch, put_maybe_id, put_maybe_run, put_result, put_revision, result, revision, room_limit,
 };
 use crate::format::create::decode_creation;
 use crate::format::fields::{flag, id as read_id, put_id};
@@ -32,7 +32,7 @@ const CHILD_RUNS: u8 = 5;
 /// Precedes the stage, with the fields that version 0.3 does not have.
 const EXTRAS: u8 = 6;
 const HELD: u8 = 7;
-/// Precedes the stage, with the fields that version 0.4 does not have.
+/// Precedes the stage, with the fields that version 0.4 does not have. The next value marks a revision.
 const TRACKING: u8 = 8;
 
 impl Tracking {
@@ -52,6 +52,7 @@ impl Tracking {
         bytes.put_varint(self.started_at.0);
         bytes.put_varint(self.ended_at.0);
         put_result(definition, bytes);
+        put_revision(self.revision, bytes);
     }
 
     /// Decodes the fields of part `number`.
@@ -74,6 +75,7 @@ impl Tracking {
             started_at: ScheduleTime(r.varint()?),
             ended_at: ScheduleTime(r.varint()?),
             definition: result(r)?,
+            revision: revision(r)?,
         };
         tracking.definition.as_deref().map(decode_creation).transpose()?;
         if tracking.parent.is_some_and(|parent| parent.number >= number) { Err(Malformed) } else { Ok(tracking) }

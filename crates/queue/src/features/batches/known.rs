@@ -9,7 +9,8 @@ use crate::features::batches::part::{Asker, Part};
 use crate::types::batches::{AddTasks, PartRun};
 
 /// A run, the content of a task that it has added, the claim on that task, and its number.
-type Claim = (PartRun, u64, Asker, u32);
+/// A child batch has no content.
+type Claim = (PartRun, Option<u64>, Asker, u32);
 
 /// The recognisable parts of a batch.
 #[derive(Default)]
@@ -20,8 +21,8 @@ pub(super) struct Known {
 }
 
 fn claim_of(number: u32, part: &Part) -> Option<Claim> {
-    let known = part.tracking.recognised.as_deref().filter(|_| part.child().is_none())?;
-    Some((part.tracking.parent?, known.identity.content, known.asker, number))
+    let known = part.tracking.recognised.as_deref()?;
+    Some((part.tracking.parent?, part.child().is_none().then_some(known.identity.content), known.asker, number))
 }
 
 impl Known {
@@ -49,7 +50,7 @@ impl Known {
         let mut found: Vec<Option<u32>> = all.tasks.iter().map(|task| self.with_key(&task.key)).collect();
         let (mut equals, mut taken) = (BTreeMap::new(), BTreeSet::new());
         for place in all.unnumbered.iter().map(|place| *place as usize) {
-            let Some(content) = all.tasks.get(place).map(|task| task.content) else { continue };
+            let Some(content) = all.tasks.get(place).map(|task| Some(task.content)) else { continue };
             let (own, free) = equals
                 .entry(content)
                 .or_insert_with(|| (self.claimed(adder, content, asker, asker), self.free(adder, content, asker)));
@@ -64,12 +65,12 @@ impl Known {
     }
 
     /// Returns the tasks with this content that the askers from `first` to `last` have claimed.
-    fn claimed(&self, adder: PartRun, content: u64, first: Asker, last: Asker) -> impl Iterator<Item = u32> {
+    fn claimed(&self, adder: PartRun, content: Option<u64>, first: Asker, last: Asker) -> impl Iterator<Item = u32> {
         self.claims.range((adder, content, first, 0)..=(adder, content, last, u32::MAX)).map(|(.., number)| *number)
     }
 
     /// Returns the tasks with this content that the attempt of `asker` has not claimed.
-    fn free(&self, adder: PartRun, content: u64, asker: Asker) -> impl Iterator<Item = u32> {
+    pub(super) fn free(&self, adder: PartRun, content: Option<u64>, asker: Asker) -> impl Iterator<Item = u32> {
         let below = asker.attempt.checked_sub(1).map(|last| (0, last));
         let above = asker.attempt.checked_add(1).map(|first| (first, u64::MAX));
         below.into_iter().chain(above).flat_map(move |(first, last)| {

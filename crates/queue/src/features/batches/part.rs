@@ -37,11 +37,13 @@ pub(super) struct Part {
 pub(super) struct Tracking {
     /// Its queue. Set when it first stops waiting.
     pub(super) command: Arc<str>,
-    /// The run of the task that has added it.
+    /// The task that has added it, with its [generation](Tracking::generation) as the run.
     pub(super) parent: Option<PartRun>,
     pub(super) recognised: Option<Box<Recognised>>,
     /// The number of its discarded runs. For a child batch, the number of requests that have extended it.
     pub(super) run: u32,
+    /// The highest revision that its tasks have reported.
+    pub(super) revision: u32,
     pub(super) standing: Standing,
     /// How often an end of it has lost its validity.
     pub(super) revocations: u32,
@@ -54,6 +56,13 @@ pub(super) struct Tracking {
     /// When the batch has learned that it is in its queue, and that it has ended. 0 before that.
     pub(super) started_at: ScheduleTime,
     pub(super) ended_at: ScheduleTime,
+}
+
+impl Tracking {
+    /// Returns a number that grows whenever the children of the task are discarded.
+    pub(super) fn generation(&self) -> u32 {
+        self.run + self.revision
+    }
 }
 
 /// What a later request of its parent recognises a part by.

@@ -177,6 +177,7 @@ impl Batch {
             self.send_cancellation(number);
         }
         if rules.reruns {
+            self.revise(number, report.revision);
             self.follow_report(number, before);
             let died = self.callbacks().iter().copied().find(|callback| self.part(*callback).when == Some(When::Died));
             if let Some(callback) = died.filter(|_| has_died) {
@@ -238,10 +239,15 @@ impl Batch {
         if !(part.is_waiting() || is_blocked) || part.when.is_some() {
             return false;
         }
-        let of_each = part.depends_on.iter().map(|(on, if_failed)| self.verdict_of(*on, *if_failed));
+        let is_skipped = part.is_skipped();
+        // A superseded task never completes, and a skip is the way past it.
+        let counts = |on: u32| !is_skipped || self.part(on).tracking.standing != Standing::Superseded;
+        let named = part.depends_on.iter().filter(|(on, _)| counts(*on));
+        let of_each = named.map(|(on, if_failed)| self.verdict_of(*on, *if_failed));
         let of_all = part.after_all.map(|if_failed| self.verdict_of_all(if_failed));
         let verdict = of_each.chain(of_all).max().unwrap_or(Verdict::Start);
         match verdict {
+            Verdict::Start | Verdict::Cancel if is_skipped => self.end_skipped(number, rules),
             Verdict::Cancel if is_blocked => return false,
             Verdict::Start | Verdict::Wait if is_blocked => self.wait_again(number),
             Verdict::Start => self.start(number, None, rules),
@@ -339,6 +345,7 @@ impl Batch {
             depends_on: part.depends_on.iter().map(|(on, _)| *on).chain(cause).map(dependency).collect(),
             waits_for_room,
             run: part.tracking.run,
+            revision: part.tracking.revision,
             parent: parent.map(|task| task.to_string().into()),
             ancestors: self.header.details.ancestors.iter().map(|id| batch_text(id).into()).collect(),
         }));

@@ -5,6 +5,8 @@
 //! run is a new task. For this a task keeps its definition if it starts after a failure, or after a task that has kept
 //! its own. Without a definition it is *lost*, and counts as a failure rather than with a wrong result.
 //!
+//! A task that receives another payload reports a higher *revision*, which also supersedes its children.
+//!
 //! Whether a part is outdated or superseded follows from stored numbers. The steps of [`super::rules`] therefore find
 //! the same parts in the same order after a restart, when every part is a candidate.
 
@@ -78,7 +80,7 @@ impl Batch {
     /// Whether the children of this run no longer count.
     pub(super) fn is_discarded(&self, of: PartRun) -> bool {
         let tracking = &self.part(of.number).tracking;
-        tracking.run != of.run || matches!(tracking.standing, Standing::Outdated | Standing::Superseded)
+        tracking.generation() != of.run || matches!(tracking.standing, Standing::Outdated | Standing::Superseded)
     }
 
     /// Supersedes or outdates a part if that is due. Returns whether the part has changed.
@@ -106,6 +108,14 @@ impl Batch {
         let is_over = self.sums().counts.active > 0 || part.tracking.basis != self.basis_of(part);
         if is_over && part.relies_on_inputs() && part.definition().is_some() && !self.header.is_cancelled {
             self.outdate(number);
+        }
+    }
+
+    /// Supersedes the children of a task that has received another payload.
+    pub(super) fn revise(&mut self, number: u32, revision: u32) {
+        if revision > self.part(number).tracking.revision {
+            self.change(number, |part| part.tracking.revision = revision);
+            self.reconsider(Source::Children(number));
         }
     }
 
@@ -146,11 +156,21 @@ impl Batch {
 
     /// Continues without a part. Tasks that have already run without it keep their results.
     pub(super) fn skip(&mut self, number: u32, rules: Rules) {
+        if self.part(number).is_waiting() && self.has_dependents(number) {
+            // Its dependents must not overtake its dependencies.
+            self.change(number, |part| part.tracking.standing = Standing::Skipped);
+            self.reconsider(Source::One(number));
+        } else {
+            self.end_skipped(number, rules);
+        }
+        self.follow_change(rules);
+    }
+
+    pub(super) fn end_skipped(&mut self, number: u32, rules: Rules) {
         self.leave_out(number, Standing::Skipped, rules);
         if self.has_dependents(number) && self.sums().awaited.waiting > 0 {
             self.outdate_finals_after(number);
         }
-        self.follow_change(rules);
     }
 
     fn leave_out(&mut self, number: u32, standing: Standing, rules: Rules) {

@@ -305,6 +305,13 @@ impl<'a> BatchUpdate<'a> {
         self.send_report(Report { task, state, ..report_about(id, part) });
     }
 
+    /// Reports to its batch that a live task has disowned its children.
+    pub(crate) fn report_revision(&mut self, view: &TaskView) {
+        if batch_of(view.options.as_deref()).is_some_and(|(_, part)| part.waits_for_room) {
+            self.report_task(view, None);
+        }
+    }
+
     /// Reports a change of a task to its batch, if it has one. `state`: the state in which the task has ended.
     pub(crate) fn report_task(&mut self, view: &TaskView, state: Option<State>) {
         let Some((id, part)) = batch_of(view.options.as_deref()) else {
@@ -326,7 +333,7 @@ impl<'a> BatchUpdate<'a> {
 }
 
 fn report_about(id: BatchId, part: &BatchPart) -> Report {
-    Report { id, number: part.number, run: part.run, ..Report::default() }
+    Report { id, number: part.number, run: part.run, revision: part.revision, ..Report::default() }
 }
 
 /// Returns the row of the batch that takes a step in the next entry. Steps wait while the outbox is long, so that a

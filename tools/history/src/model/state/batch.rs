@@ -150,7 +150,7 @@ impl Batch {
     pub(crate) fn is_discarded(&self, scope: Scope) -> bool {
         scope.is_some_and(|(number, run)| {
             let adder = &self.parts[number];
-            adder.run != run || matches!(adder.standing, Standing::Outdated | Standing::Superseded)
+            adder.run + adder.revision != run || matches!(adder.standing, Standing::Outdated | Standing::Superseded)
         })
     }
 

@@ -23,6 +23,8 @@ pub(crate) struct Part {
     pub(crate) recognised: Option<Recognised>,
     /// The number of its discarded runs. For a child batch, the number of requests that have extended it.
     pub(crate) run: u32,
+    /// How often a new payload has discarded its children. Their scope has the sum of this and `run`.
+    pub(crate) revision: u32,
     pub(crate) standing: Standing,
     /// The batch keeps its definition although it no longer waits.
     pub(crate) is_kept: bool,
