@@ -25,6 +25,8 @@ type NewSchedule struct {
 	StartAt, EndAt time.Time
 	// Task is the task to create. It cannot have a delay, a start time, an idempotency key or ExpiresAt.
 	Task NewTask
+	// Batch starts a batch with each run, to which its task can add. Overlap then covers the whole batch.
+	Batch bool
 }
 
 // A Schedule is a schedule as a server returned it.
@@ -36,6 +38,7 @@ type Schedule struct {
 	IntervalSeconds float64 `json:"intervalSeconds"`
 	Missed          string  `json:"missed"`
 	Overlap         string  `json:"overlap"`
+	Batch           bool    `json:"batch,omitempty"`
 	Paused          bool    `json:"paused"`
 	// Owner is empty unless the schedule is declared; see [Client.DeclareSchedules].
 	Owner string `json:"owner,omitempty"`
@@ -66,6 +69,7 @@ type wireSchedule struct {
 	Interval float64    `json:"intervalSeconds,omitempty"`
 	Missed   string     `json:"missed,omitempty"`
 	Overlap  string     `json:"overlap,omitempty"`
+	Batch    bool       `json:"batch,omitempty"`
 	StartAt  *time.Time `json:"startAt,omitempty"`
 	EndAt    *time.Time `json:"endAt,omitempty"`
 	Task     *wireTask  `json:"task"`
@@ -77,7 +81,7 @@ func (s *NewSchedule) wire() (*wireSchedule, *Error) {
 		return nil, fault
 	}
 	task.Queue = ""
-	wire := &wireSchedule{s.Cron, s.TimeZone, seconds(s.Interval), s.Missed, s.Overlap, nil, nil, task}
+	wire := &wireSchedule{s.Cron, s.TimeZone, seconds(s.Interval), s.Missed, s.Overlap, s.Batch, nil, nil, task}
 	if !s.StartAt.IsZero() {
 		wire.StartAt = &s.StartAt
 	}

@@ -45,6 +45,8 @@ pub struct NewSchedule {
     missed: Missed,
     #[serde(skip_serializing_if = "Option::is_none")]
     overlap: Option<&'static str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    batch: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     start_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -73,6 +75,7 @@ impl NewSchedule {
             time_zone: None,
             missed: Missed::Once,
             overlap: None,
+            batch: false,
             start_at: None,
             end_at: None,
         }
@@ -96,6 +99,12 @@ impl NewSchedule {
     #[must_use]
     pub fn skip_overlap(self) -> NewSchedule {
         NewSchedule { overlap: Some("skip"), ..self }
+    }
+
+    /// Starts a batch with each run, to which its task can add. The run lasts until the batch has ended.
+    #[must_use]
+    pub fn batch(self) -> NewSchedule {
+        NewSchedule { batch: true, ..self }
     }
 
     /// Sets the time before which the schedule does not run.

@@ -359,8 +359,8 @@ impl StateMachine for QueueMachine {
         }
         let refusal = if is_creation(operation) && self.store.tasks().has_policies() {
             plain_creation(operation).ok().and_then(|create| queue_refusal(&self.store, &create))
-        } else if let Some(task) = self.features.schedules.task_of_step(operation) {
-            self.capacity().refusal_of_run(&task)
+        } else if let Some(schedule) = self.features.schedules.run_by(operation) {
+            self.capacity().refusal_of_run(schedule)
         } else {
             self.features.bulk.refusal(operation, |task| redrive::hold_of(&self.store, task))
         };

@@ -157,6 +157,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
     timeZone === "UTC" ? "" : ` --time-zone ${quoted(timeZone)}`,
     missed === "once" ? "" : ` --missed ${missed}`,
     overlap === "allow" ? "" : " --overlap skip",
+    schedule?.batch === true ? " --batch" : "",
     startAt === "" ? "" : ` --start-at ${quoted(startAt)}`,
     endAt === "" ? "" : ` --end-at ${quoted(endAt)}`,
     Number(priority) === 0 ? "" : ` --priority ${priority}`,
@@ -183,7 +184,8 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
           ...others.map((member) => `${JSON.stringify(member)}:${memberText(task, member) ?? "null"}`),
         ];
         const rule = kind === "cron" ? { cron: cron.trim() } : { intervalSeconds: seconds };
-        const set = Object.entries({ overlap: overlap === "skip" ? overlap : "", startAt, endAt });
+        const batch = schedule?.batch ?? "";
+        const set = Object.entries({ overlap: overlap === "skip" ? overlap : "", batch, startAt, endAt });
         const fields = { ...rule, timeZone, missed, ...Object.fromEntries(set.filter(([, value]) => value !== "")) };
         const body = `{"task":{${members.join()}},${JSON.stringify(fields).slice(1)}`;
         await request<Schedule>("PUT", routeOf({ command, name }), { body });

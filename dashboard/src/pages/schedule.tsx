@@ -158,6 +158,7 @@ function Content({ schedule, task, tasks }: Loaded): JSX.Element {
                 <Fact name="Runs so far">{count(schedule.runs)}</Fact>
                 <Fact name="After an outage">{MISSED[schedule.missed]}</Fact>
                 {schedule.overlap !== undefined && <Fact name="Overlapping runs">Skipped</Fact>}
+                {schedule.batch === true && <Fact name="Batch">One for each run</Fact>}
                 {schedule.startAt !== undefined && (
                   <Fact name="Start">
                     <Time at={schedule.startAt} reachable />

@@ -45,6 +45,8 @@ json_object! {
         /// What happens to a run while the task of the last one has not ended.
         #[schemars(with = "Option<OverlappingRuns>")]
         overlap: Text<'a> = "overlap",
+        /// Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch.
+        batch: bool = "batch",
         /// No run is earlier. The interval of a new schedule counts from this time.
         #[schemars(with = "Option<Time>")]
         start_at: Text<'a> = "startAt",
@@ -69,6 +71,7 @@ impl<'a> DeclaredSchedule<'a> {
             time_zone: self.time_zone.clone(),
             missed: self.missed.clone(),
             overlap: self.overlap.clone(),
+            batch: self.batch,
             start_at: self.start_at.clone(),
             end_at: self.end_at.clone(),
             task: self.task,

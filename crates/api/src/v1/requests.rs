@@ -395,6 +395,8 @@ json_object! {
         /// What happens to a run while the task of the last one has not ended.
         #[schemars(with = "Option<OverlappingRuns>")]
         overlap: Text<'a> = "overlap",
+        /// Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch.
+        batch: bool = "batch",
         /// No run is earlier. The interval of a new schedule counts from this time.
         #[schemars(with = "Option<Time>")]
         start_at: Text<'a> = "startAt",

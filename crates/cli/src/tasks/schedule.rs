@@ -90,6 +90,9 @@ pub(crate) struct SetArgs {
     /// What to do with a run while the task of the last one has not ended.
     #[arg(long, value_parser = ["allow", "skip"], default_value = "allow")]
     overlap: String,
+    /// Start a batch with each run, to which its task can add. --overlap then covers the whole batch.
+    #[arg(long)]
+    batch: bool,
     /// Time before which the schedule does not run: RFC 3339, or a date such as 2027-02-01 for its 00:00 in UTC.
     #[arg(long, value_name = "TIME", value_parser = time)]
     start_at: Option<SystemTime>,
@@ -165,6 +168,9 @@ async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
     if args.overlap == "skip" {
         schedule = schedule.skip_overlap();
     }
+    if args.batch {
+        schedule = schedule.batch();
+    }
     let schedule = args.start_at.into_iter().fold(schedule, NewSchedule::start_at);
     let schedule = args.end_at.into_iter().fold(schedule, NewSchedule::end_at);
     let missed = match args.missed {
@@ -215,6 +221,9 @@ fn rows(schedule: &Schedule<String>) -> Vec<Vec<String>> {
     ];
     rows.extend(schedule.owner.iter().map(|owner| cells!["owner", owner]));
     rows.extend(schedule.overlap.iter().map(|overlap| cells!["overlap", overlap]));
+    if schedule.batch {
+        rows.push(cells!["batch", "one for each run"]);
+    }
     rows.extend(schedule.start_at.map(|start| cells!["start", start]));
     rows.extend(schedule.end_at.map(|end| cells!["end", end]));
     if let Some(last) = &schedule.last_run {

@@ -88,7 +88,7 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(
         fields::<sdk::Schedule>(),
         "Schedule",
-        "blocked countsFromStart createdAt endAt lastSkipped overlap owner startAt task updatedAt",
+        "batch blocked countsFromStart createdAt endAt lastSkipped overlap owner startAt task updatedAt",
     );
     check(
         fields::<sdk::Task>(),

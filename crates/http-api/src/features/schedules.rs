@@ -1,5 +1,7 @@
 //! Routes of schedules.
 
+use std::sync::Arc;
+
 use api::ApiResult;
 use api::v1::resources::{Schedule, SchedulePage};
 use api::v1::task::Task;
@@ -8,7 +10,7 @@ use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use service::checks::no_unknown_field;
-use service::create::TaskCreator;
+use service::create::{CreateResult, TaskCreator};
 use service::filter::unknown_parameter;
 use service::schedules::{ScheduleRef, Schedules, StoredSchedule, redact};
 
@@ -162,7 +164,10 @@ async fn run(
     let key = header_key(call)?;
     redirects.check(call, [of.shard])?;
     let schedule = schedules.load(of).await?;
-    let task = schedules.extra_run(&schedule, key.as_deref(), &trace_context(call));
+    let mut task = schedules.extra_run(&schedule, key.as_deref(), &trace_context(call));
     let (position, result) = creator.create(call.caller(), &task).await?;
+    if let (CreateResult::New(new), Some(options)) = (&result, &mut task.options) {
+        Arc::make_mut(options).resolve_batch(new.id);
+    }
     Ok(created(&task, position, &result, &call.warnings))
 }

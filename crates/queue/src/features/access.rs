@@ -14,7 +14,7 @@ use crate::task::store::TaskStore;
 use crate::types::batches::RoomLimit;
 use crate::types::bulk::{BulkId, Hold};
 use crate::types::create::Create;
-use crate::types::id::TaskKey;
+use crate::types::id::{TaskId, TaskKey};
 use crate::types::op::Op;
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
@@ -43,8 +43,9 @@ impl<'a, O: TaskObserver> TaskControl<'a, O> {
         create::create(self.store, create, self.observer)
     }
 
-    pub(super) fn is_live(&self, tenant: &str, task: TaskKey) -> bool {
-        self.store.live(tenant, task).is_some()
+    /// Returns whether a task, or the batch that it has started, has not ended.
+    pub(super) fn is_unfinished(&self, tenant: &str, task: TaskId) -> bool {
+        self.store.live(tenant, task.key).is_some() || self.observer.has_running_batch(task)
     }
 
     /// Redrives, cancels or deletes one task, or edits a delayed one. Rejects other operations.

@@ -18,8 +18,11 @@ use crate::format::shard_row::ShardRow;
 use crate::state::ids::TaskIds;
 use crate::task::context::{Context, TaskObserver};
 use crate::task::entry::earliest;
-use crate::types::id::TaskKey;
+use crate::types::batches::started_by;
+use crate::types::create::Create;
+use crate::types::id::{TaskId, TaskKey};
 use crate::types::options::TaskMetadata;
+use crate::types::rejection::Rejection;
 use crate::types::signal::Signal;
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
@@ -151,5 +154,17 @@ impl TaskObserver for Observers {
 
     fn on_slice_dropped(&mut self, slice: u32) {
         self.callbacks.drop_slice(slice);
+    }
+
+    fn check_new_batch(&self, tenant: &str) -> Result<(), Rejection> {
+        self.batches.check_new(tenant)
+    }
+
+    fn on_batch_started(&mut self, task: TaskId, create: &Create<'_>, ctx: &Context<'_>) {
+        self.update_batches(ctx).start_with(task, create);
+    }
+
+    fn has_running_batch(&self, task: TaskId) -> bool {
+        self.batches.is_running(&started_by(task))
     }
 }

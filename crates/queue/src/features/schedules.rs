@@ -15,7 +15,7 @@ use base::{Index, ScheduleTime, Stamps};
 
 use crate::features::access::TaskControl;
 use crate::features::feature::Feature;
-use crate::format::create::{encoded_creation, plain_creation};
+use crate::format::create::encoded_creation;
 use crate::format::fields::put_or_delete;
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::SCHEDULES;
@@ -82,7 +82,7 @@ struct Difference {
 }
 
 /// Returns why the task of a schedule would be refused now.
-type RefusalOfRun<'a> = &'a dyn Fn(&Create<'_>) -> Option<Rejection>;
+type RefusalOfRun<'a> = &'a dyn Fn(&TaskSchedule) -> Option<Rejection>;
 
 impl Schedules {
     pub(crate) fn bytes(&self) -> usize {
@@ -98,11 +98,11 @@ impl Schedules {
         self.find(&set.id()).is_ok_and(|row| self.all[&row].request.len() >= set.request.len())
     }
 
-    /// Returns the task that an encoded step would create. It decodes no other operation.
-    pub(crate) fn task_of_step(&self, operation: &[u8]) -> Option<Create<'_>> {
+    /// Returns the schedule that an encoded step would run. It decodes no other operation.
+    pub(crate) fn run_by(&self, operation: &[u8]) -> Option<&TaskSchedule> {
         let ScheduleOp::Step(step) = codec::decode_schedule_op(operation)? else { return None };
         let row = self.find(&step.of).ok().filter(|_| step.run.is_some())?;
-        Some(self.all[&row].task())
+        Some(&self.all[&row])
     }
 
     /// Adds a schedule, from a checkpoint or a new one.
@@ -344,7 +344,7 @@ impl Schedules {
         }
         let mut outcome = Outcome::Done;
         let overlapped =
-            schedule.last.filter(|(_, task)| step.skips_overlap && tasks.is_live(&schedule.tenant, task.key));
+            schedule.last.filter(|(_, task)| step.skips_overlap && tasks.is_unfinished(&schedule.tenant, *task));
         let mut skipped = step.skipped;
         if let (Some(slot), Some((last, _))) = (step.run, overlapped) {
             // All slots since the last run form one range.
@@ -398,8 +398,6 @@ fn page_of(
     now: ScheduleTime,
     refusal: RefusalOfRun<'_>,
 ) -> SchedulePage {
-    let refusal =
-        |schedule: &TaskSchedule| refusal(&plain_creation(&schedule.task).expect("a schedule stores a creation"));
     SchedulePage { refusals: found.iter().map(refusal).collect(), found, now, last }
 }
 

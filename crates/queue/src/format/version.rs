@@ -140,6 +140,7 @@ impl TaskMetadata {
             ordering_key: _,
             fairness_key: _,
             batch,
+            starts_batch,
             error,
             saved,
             logs,
@@ -147,6 +148,7 @@ impl TaskMetadata {
         latest([
             (retry.is_some(), retry.unwrap_or_default().since()),
             (batch.is_some(), batch.as_deref().map_or(ALWAYS, BatchPart::since)),
+            (*starts_batch, V0_5),
             (error.is_some(), V0_4),
             (!saved.is_empty(), V0_4),
             (logs.is_some(), V0_4),

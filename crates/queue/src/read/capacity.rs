@@ -2,6 +2,7 @@
 
 use crate::features::list::Features;
 use crate::format::codec;
+use crate::format::create::plain_creation;
 use crate::rules::lease::leased_slot;
 use crate::rules::limits::queue_refusal;
 use crate::task::store::TaskStore;
@@ -9,10 +10,9 @@ use crate::types::admission::{
     Demand, Footprint, Occupant, Pressure, ShardUsage, Shortage, Storage, TASK_BYTES, admit,
 };
 use crate::types::batches::BatchOp;
-use crate::types::create::Create;
 use crate::types::op::Op;
 use crate::types::rejection::Rejection;
-use crate::types::schedules::ScheduleOp;
+use crate::types::schedules::{ScheduleOp, TaskSchedule};
 use crate::types::session::SESSION_BYTES;
 
 /// The memory that a waiting task of a batch counts beyond its own size, in bytes. All can start at once, and then take
@@ -52,9 +52,12 @@ impl Capacity<'_> {
         reached_limit(Demand::AddsTasks, &self.pressure(Some(tenant)))
     }
 
-    /// Returns why the task of a schedule would be refused now, by the shard or by its queue.
-    pub(crate) fn refusal_of_run(&self, create: &Create<'_>) -> Option<Rejection> {
-        self.refusal_for(create.tenant).or_else(|| queue_refusal(self.store, create))
+    /// Returns why the task of a schedule would be refused now, by the shard, its queue or the limits of batches.
+    pub(crate) fn refusal_of_run(&self, schedule: &TaskSchedule) -> Option<Rejection> {
+        let create = plain_creation(&schedule.task).expect("a schedule stores a creation");
+        let of_batch = self.features.observers.batches.check_new(create.tenant).err();
+        let of_batch = of_batch.filter(|_| schedule.task().starts_batch());
+        self.refusal_for(create.tenant).or(of_batch).or_else(|| queue_refusal(self.store, &create))
     }
 
     fn pressure(&self, tenant: Option<&str>) -> Pressure {

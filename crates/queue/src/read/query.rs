@@ -107,10 +107,10 @@ pub(crate) fn answer(
             (Answer::Subscriptions(subscriptions.of(tenant.as_deref()).cloned().collect()), None)
         }
         Query::Schedules(of) => {
-            (Answer::Schedules(schedules.page(of, now, &|task| capacity.refusal_of_run(task))), None)
+            (Answer::Schedules(schedules.page(of, now, &|found| capacity.refusal_of_run(found))), None)
         }
         Query::DueSchedules { after, limit } => {
-            (Answer::Schedules(schedules.due_page(*after, *limit, now, &|task| capacity.refusal_of_run(task))), None)
+            (Answer::Schedules(schedules.due_page(*after, *limit, now, &|found| capacity.refusal_of_run(found))), None)
         }
         Query::Batch(of) => {
             let (located, wait) = batches.locate(of);

@@ -15,6 +15,7 @@ use crate::task::lifecycle::Ending;
 use crate::task::store::TaskStore;
 use crate::types::create::{Create, CreationKey, ReadyAt};
 use crate::types::history::HistoryKind;
+use crate::types::id::TaskId;
 use crate::types::idempotency::REPLACED;
 use crate::types::options::TaskMetadata;
 use crate::types::outcome::{Created, Outcome};
@@ -37,6 +38,9 @@ pub(crate) fn create(
         Duplicate::None => None,
         Duplicate::Replace(slot) => Some(slot),
     };
+    if create.starts_batch() {
+        observer.check_new_batch(create.tenant)?;
+    }
     admit(store, queue, create, replaced, observer)?;
     let own = store.queue_policy(queue);
     let asked = create.priority.min(9);
@@ -46,6 +50,7 @@ pub(crate) fn create(
         Some(own) => own.attempts(create.max_attempts, store.policy()),
     };
     let key = store.next_task_key();
+    let id = store.id(key.0);
     let due = match create.schedule {
         ReadyAt::Now | ReadyAt::After(Millis(0)) => None,
         ReadyAt::After(delay) => Some(Due::Lease(store.clocks().lease + delay)),
@@ -54,7 +59,7 @@ pub(crate) fn create(
     let max_attempts = max_attempts.clamp(1, ATTEMPTS_MAX);
     let key_text = creation_key.map(CreationKey::stored_text).unwrap_or_default();
     let texts = [(Field::Webhook, create.webhook), (Field::IdempotencyKey, key_text)];
-    let extras = Extras::new(&texts, new_options(store, create), History::default()).stored();
+    let extras = Extras::new(&texts, new_options(store, create, id), History::default()).stored();
     if let Some(creation_key) = &creation_key {
         store.remember(queue, creation_key, key.0, mode);
     }
@@ -79,7 +84,9 @@ pub(crate) fn create(
     store.note(slot, HistoryKind::Created, &HistoryNote { to, ..HistoryNote::default() });
     let (tenant, command) = (store.tasks().queue(queue).tenant.clone(), store.tasks().queue(queue).command.clone());
     store.signal(Signal::Created { tenant, command });
-    let id = store.id(key.0);
+    if create.starts_batch() {
+        observer.on_batch_started(id, create, &store.context());
+    }
     let priority = Some(priority).filter(|priority| *priority != asked);
     Ok(Outcome::Created(Created { id, at, run_at: due.map(|due| store.estimate(due)), max_attempts, priority }))
 }
@@ -108,10 +115,12 @@ pub(super) fn admit(
 }
 
 /// Returns the options of a new task. The time until it expires begins now.
-fn new_options(store: &TaskStore, create: &Create<'_>) -> Option<TaskMetadata> {
+fn new_options(store: &TaskStore, create: &Create<'_>, id: TaskId) -> Option<TaskMetadata> {
     let options = create.options.as_deref()?;
     let expires_at = options.expires_in.map(|length| store.clocks().schedule + length).or(options.expires_at);
-    Some(TaskMetadata { expires_at, expires_in: None, ..options.clone() })
+    let mut options = TaskMetadata { expires_at, expires_in: None, ..options.clone() };
+    options.resolve_batch(id);
+    Some(options)
 }
 
 /// The stage of a task that is in no index.

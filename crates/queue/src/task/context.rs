@@ -4,8 +4,10 @@ use base::machine::WaitKey;
 use base::{Index, Stamps};
 
 use crate::state::ids::TaskIds;
-use crate::types::id::TaskKey;
+use crate::types::create::Create;
+use crate::types::id::{TaskId, TaskKey};
 use crate::types::options::TaskMetadata;
+use crate::types::rejection::Rejection;
 use crate::types::signal::Signal;
 use crate::types::task::TaskView;
 
@@ -38,8 +40,8 @@ pub(crate) struct EffectBuffer {
     pub(crate) signals: Vec<Signal>,
 }
 
-/// Follows the ends of tasks, in the entry that causes them. Only functions that can end, redrive or delete a task take
-/// an observer.
+/// Follows the ends of tasks, in the entry that causes them. Only functions that can create, end, redrive or delete a
+/// task take an observer.
 pub(crate) trait TaskObserver {
     /// A task has ended. Its record is in `slice`.
     fn on_ended(&mut self, task: &TaskView, slice: u32, ctx: &mut Context<'_>);
@@ -61,4 +63,13 @@ pub(crate) trait TaskObserver {
 
     /// The ended tasks in `slice` were deleted, because their retention time is over.
     fn on_slice_dropped(&mut self, slice: u32);
+
+    /// Checks that a new task of `tenant` may start a batch.
+    fn check_new_batch(&self, tenant: &str) -> Result<(), Rejection>;
+
+    /// `create` has created `task`, which starts a batch.
+    fn on_batch_started(&mut self, task: TaskId, create: &Create<'_>, ctx: &Context<'_>);
+
+    /// Returns whether `task` has started a batch that has not ended.
+    fn has_running_batch(&self, task: TaskId) -> bool;
 }

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::rng::{mix, mix_all};
 use base::{Index, ScheduleTime, ShardId};
 
 use crate::types::batch_children::Recognition;
 use crate::types::create::Create;
 use crate::types::history::Actor;
 use crate::types::id::TaskId;
-use crate::types::options::StoredResult;
+use crate::types::options::{BatchPart, StoredResult, TaskMetadata};
 use crate::types::task_state::State;
 
 /// The reason of a task that was cancelled with its batch.
@@ -35,6 +36,27 @@ pub fn new_id(home: ShardId, digest: [u8; 16]) -> BatchId {
     let mut id = digest;
     id[..2].copy_from_slice(&home.0.to_be_bytes());
     id
+}
+
+/// Returns the id of the batch that `task` has started, if it has. Logs depend on this computation.
+pub(crate) fn started_by(task: TaskId) -> BatchId {
+    let low = mix_all(&[task.incarnation, u64::from(task.shard.0), task.key.0]);
+    new_id(task.shard, (u128::from(mix(low)) << 64 | u128::from(low)).to_be_bytes())
+}
+
+impl TaskMetadata {
+    /// Replaces [`TaskMetadata::starts_batch`], if it is set, by the place of the new `task` in its batch.
+    pub fn resolve_batch(&mut self, task: TaskId) {
+        if std::mem::take(&mut self.starts_batch) {
+            self.batch = Some(Box::new(BatchPart {
+                id: batch_text(&started_by(task)).into(),
+                is_admitted: true,
+                reports_result: true,
+                waits_for_room: true,
+                ..BatchPart::default()
+            }));
+        }
+    }
 }
 
 /// Returns the shard that stores a batch.

@@ -45,6 +45,11 @@ impl<'a> Create<'a> {
             options: None,
         }
     }
+
+    /// Returns whether the task is the first of a new batch.
+    pub fn starts_batch(&self) -> bool {
+        self.options.as_ref().is_some_and(|options| options.starts_batch)
+    }
 }
 
 /// When a new task becomes ready.

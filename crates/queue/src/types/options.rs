@@ -72,6 +72,9 @@ pub struct TaskMetadata {
     /// The place of the task in its batch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch: Option<Box<BatchPart>>,
+    /// The task is the first of a new batch. Only in the operation: the creation replaces it by `batch`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub starts_batch: bool,
     /// The type and the stack trace of the task's error. They are replaced or removed whenever the error changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<Box<StoredDetails>>,

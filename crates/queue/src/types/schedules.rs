@@ -188,7 +188,7 @@ pub struct ScheduleStep<'a> {
     pub skipped: Option<(ScheduleTime, ScheduleTime)>,
     /// The next slot. `None`: the schedule ends.
     pub next: Option<ScheduleTime>,
-    /// Whether `run` is skipped too if the task of the last run has not ended.
+    /// Whether `run` is skipped too if the task of the last run, or the batch that it has started, has not ended.
     pub skips_overlap: bool,
 }
 

@@ -1,13 +1,20 @@
-//! A shard with many schedules.
+//! A shard with many schedules, and schedules that start batches.
 
+use base::ScheduleTime;
 use base::machine::StateMachine;
 use base::rows::Changes;
+use queue::batches::{BatchLimit, BatchLimits};
 use queue::op::Create;
-use queue::schedules::{Missed, OF_TENANT_MAX, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, TaskSchedule};
+use queue::options::TaskMetadata;
+use queue::schedules::{
+    Missed, OF_TENANT_MAX, ScheduleName, ScheduleOp, ScheduleStep, SchedulesOf, SetSchedule, TaskSchedule,
+};
 use queue::version::{ALWAYS, V0_5};
 use queue::{Answer, Op, Outcome, Query, QueueMachine, Rejection, codec};
 
-use crate::support::{INFO, Shard};
+use crate::batch_steps::{add, complete, duties, fail, pass, redrive, task};
+use crate::support::{INFO, Shard, claim};
+use crate::workflows::{children, finish};
 
 const TOO_MANY: Outcome = Outcome::Rejected(Rejection::TooManySchedules);
 
@@ -95,4 +102,59 @@ fn a_save_does_not_see_later_changes() {
     let changed = select(&shard.machine, None);
     shard.restart();
     assert_eq!(select(&shard.machine, None), changed);
+}
+
+fn shard_with_workflow() -> Shard {
+    let (mut shard, mut nightly) = (Shard::new(1_000), schedule("acme", "nightly"));
+    nightly.task.options = TaskMetadata { starts_batch: true, ..TaskMetadata::default() }.stored();
+    let op = Op::Schedule(ScheduleOp::Set(nightly));
+    assert_eq!((op.since(), shard.apply(&op)), (V0_5, Outcome::Done));
+    shard
+}
+
+/// Runs a past slot, unless it overlaps.
+fn run(shard: &mut Shard, slot: u64) -> Outcome {
+    let (of, version) = (named("nightly"), select(&shard.machine, None)[0].version);
+    let (run, next) = (Some(ScheduleTime(slot)), Some(ScheduleTime(slot + 1)));
+    let step = ScheduleStep { of, version, run, skipped: None, next, skips_overlap: true };
+    shard.apply(&Op::Schedule(ScheduleOp::Step(step)))
+}
+
+/// Goal: a run lasts until its batch has succeeded or failed, and a redrive continues it, also across restarts.
+#[test]
+fn a_run_lasts_as_long_as_its_batch() {
+    let mut shard = shard_with_workflow();
+    for slot in [1, 3, 5] {
+        assert!(matches!(run(&mut shard, slot), Outcome::Created(_)));
+        shard.restart();
+        let first = claim(&mut shard, "w").unwrap();
+        assert_eq!(add(&mut shard, children(&first, 1, None, vec![task("a", &[])])), Outcome::Done);
+        finish(&mut shard, &first);
+        shard.restart();
+        assert_eq!(run(&mut shard, slot + 1), Outcome::Done);
+        if slot == 1 {
+            complete(&mut shard, "1");
+        } else if slot == 3 {
+            fail(&mut shard);
+        }
+    }
+    let failed = fail(&mut shard);
+    pass(&mut shard, BatchLimits::DEFAULT.idle_for);
+    assert_eq!(duties(&shard).resident, 0);
+    redrive(&mut shard, failed);
+    shard.restart();
+    assert_eq!(run(&mut shard, 7), Outcome::Done);
+}
+
+/// Goal: without room for its batch, a run creates nothing, and the schedule shows why.
+#[test]
+fn the_limits_of_batches_block_a_run() {
+    let mut shard = shard_with_workflow();
+    shard.machine.limit_batches(BatchLimits { tenant_batches: 0, ..BatchLimits::DEFAULT });
+    let of = SchedulesOf { tenant: "acme".into(), limit: 1, ..SchedulesOf::default() };
+    let (Answer::Schedules(page), _) = shard.query(&Query::Schedules(of)) else { panic!("asked for schedules") };
+    assert_eq!(page.refusals, [Some(Rejection::BatchLimit(BatchLimit::TenantBatches))]);
+    assert_eq!(run(&mut shard, 1), Outcome::Rejected(Rejection::BatchLimit(BatchLimit::TenantBatches)));
+    assert!(claim(&mut shard, "w").is_none());
+    assert_eq!(select(&shard.machine, None), page.found);
 }

@@ -56,6 +56,40 @@ async fn each_run_creates_a_task() {
     server.stop().await;
 }
 
+/// Goal: each run starts a batch, also one on request, and runs are skipped until the last one's children have ended.
+#[tokio::test]
+async fn a_schedule_starts_batches() {
+    let own = settings();
+    let clock = own.node.clock.clone();
+    let server = Running::start(own).await;
+    let client = server.client();
+    let report = async |task: &Value, route: &str, mut body: Value| {
+        body["leaseToken"] = task["leaseToken"].clone();
+        client.post(&format!("/tasks/{}/{route}", task["id"].as_str().expect("an id")), body).await.expect(200)
+    };
+    let body = json!({"intervalSeconds": 86_400, "overlap": "skip", "batch": true, "task": {"payload": 1}});
+    let schedule = put(&client, "report/x", &body).await.expect(201);
+    assert_eq!(schedule["batch"], true);
+    let [first, second, third] = [0, 1, 2].map(|run| schedule["nextRuns"][run]["at"].clone());
+
+    clock.advance(Millis(86_400_000));
+    let task = claim(&client).await;
+    assert_eq!((&task["scheduleId"], &task["scheduledFor"]), (&json!("x"), &first));
+    let batch = report(&task, "children", json!({"tasks": [{"command": "report", "payload": 2}]})).await;
+    assert_eq!((&batch["id"], &batch["name"]), (&task["batchId"], &json!("x")));
+    report(&task, "result", json!({"status": "COMPLETED"})).await;
+    clock.advance(Millis(86_400_000));
+    until("a skipped run", || get(&client, "report/x"), |schedule| schedule["lastSkipped"]["to"] == second).await;
+    report(&claim(&client).await, "result", json!({"status": "COMPLETED"})).await;
+    clock.advance(Millis(86_400_000));
+    assert_eq!(claim(&client).await["scheduledFor"], third);
+
+    let extra = client.post("/schedules/report/x/run", json!({})).await.expect(202);
+    assert!(extra["batchId"].is_string() && extra["batchId"] != batch["id"], "{extra}");
+    assert_eq!(claim(&client).await["batchId"], extra["batchId"]);
+    server.stop().await;
+}
+
 /// Goal: a schedule runs from its start to its end, and skips a run while the task of the last one has not ended.
 #[tokio::test]
 async fn a_schedule_has_a_period_and_can_avoid_overlaps() {

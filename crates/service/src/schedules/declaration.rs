@@ -193,6 +193,9 @@ fn digest_of_schedule(set: &SetSchedule<'_>) -> ContentDigest {
     for part in [set.task.command, set.name, set.rule, set.missed.name(), task.as_str()] {
         content.put_bytes(part.as_bytes());
     }
+    if set.task.starts_batch() {
+        content.put_bytes(b"batch");
+    }
     digest(&content)
 }
 

@@ -22,6 +22,7 @@ pub struct ScheduleFields<'a> {
     /// The first version that can read it.
     pub(super) since: Version,
     pub(super) missed: Missed,
+    pub(super) starts_batch: bool,
     /// The task as the client has written it.
     pub(super) json: &'a str,
     pub(super) task: CreateBody<'a>,
@@ -40,7 +41,8 @@ pub(super) fn read<'a>(caller: Caller<'_>, command: &'a str, body: &ScheduleBody
         return Err(Box::new(Problem::new(Code::PayloadTooLarge, detail).field("task")));
     }
     task.command = Some(Text(command.into()));
-    Ok(ScheduleFields { rule: rule.encode(), since: rule.since(), missed, json, task })
+    let starts_batch = body.batch.unwrap_or(false);
+    Ok(ScheduleFields { rule: rule.encode(), since: rule.since(), missed, starts_batch, json, task })
 }
 
 fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText> {

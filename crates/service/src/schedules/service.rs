@@ -98,9 +98,13 @@ impl Schedules {
         of: ScheduleRef<'a>,
         fields: &'a ScheduleFields<'_>,
     ) -> ApiResult<NewSchedule<'a>> {
-        let task = NewTask::of_body(&fields.task, caller.warnings)
+        let mut task = NewTask::of_body(&fields.task, caller.warnings)
             .and_then(|task| self.creator.check(caller, task, &TraceContext::default()))
             .map_err(|problem| problem.map_field("task"))?;
+        if fields.starts_batch {
+            Arc::make_mut(task.options.get_or_insert_default()).starts_batch = true;
+            self.shards.versions().require(task.since())?;
+        }
         let ScheduleFields { rule, since, missed, json, .. } = fields;
         // The operation itself does not show what its rule needs.
         self.shards.versions().require(*since)?;

@@ -28,6 +28,7 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
         time_zone: text.time_zone,
         missed: schedule.missed.name(),
         overlap: text.skips_overlap.then_some("skip"),
+        batch: schedule.task().starts_batch(),
         start_at: text.start_ms.map(ScheduleTime).map(wire::time),
         end_at: text.end_ms.map(ScheduleTime).map(wire::time),
         counts_from_start: text.counts_from_start,

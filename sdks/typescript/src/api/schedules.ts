@@ -12,6 +12,8 @@ export type ScheduleOptions = ({ cron: string; timeZone?: string } | { intervalM
   missed?: "once" | "all" | "skip";
   /** What happens to a run while the task of the last one has not ended. Default: `allow`. */
   overlap?: "allow" | "skip";
+  /** Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
+  batch?: boolean;
   /** No run is earlier. */
   startAt?: Date;
   /** No run is later. */
@@ -45,6 +47,7 @@ export interface Schedule {
   intervalSeconds?: number;
   missed: "once" | "all" | "skip";
   overlap?: "skip";
+  batch?: boolean;
   startAt?: string;
   /** Whether the interval counts from a `startAt` that is not one of its multiples since 1970. */
   countsFromStart?: boolean;
@@ -62,7 +65,17 @@ export interface Schedule {
   updatedAt: string;
 }
 
-const OPTIONS = { cron: true, timeZone: true, intervalMs: true, missed: true, overlap: true, startAt: true, endAt: true, task: true };
+const OPTIONS = {
+  cron: true,
+  timeZone: true,
+  intervalMs: true,
+  missed: true,
+  overlap: true,
+  batch: true,
+  startAt: true,
+  endAt: true,
+  task: true,
+};
 const MISTAKES = {
   pattern: "cron",
   every: "intervalMs",
@@ -150,6 +163,8 @@ function scheduleJson(fields: object, schedule: DeclaredSchedule, settings: Json
   checkDate("startAt", startAt, "invalid_schedule");
   checkDate("endAt", endAt, "invalid_schedule");
   const intervalSeconds = seconds("intervalMs", intervalMs, 1_000);
-  const rest = JSON.stringify({ ...fields, cron, timeZone, intervalSeconds, missed, overlap, startAt, endAt });
+  // A server before 0.5 refuses the member, even if it is false.
+  const batch = schedule.batch === false ? undefined : schedule.batch;
+  const rest = JSON.stringify({ ...fields, cron, timeZone, intervalSeconds, missed, overlap, batch, startAt, endAt });
   return withMember(rest, "task", withPayload(taskFields(schedule.task ?? {}), schedule.payload, settings));
 }

@@ -34,6 +34,9 @@ pub struct Schedule<Name: Default = &'static str> {
     #[schemars(extend("enum" = ["skip"]))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overlap: Option<Name>,
+    /// Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub batch: bool,
     /// No run is earlier.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_at: Option<Time>,

@@ -25,7 +25,7 @@ use crate::tasks::pages::{Pages, parse};
 use crate::tasks::received::{Members, ReceivedTask};
 
 /// The fields of a schedule beside its task.
-const RULE: [&str; 7] = ["cron", "intervalSeconds", "timeZone", "missed", "overlap", "startAt", "endAt"];
+const RULE: [&str; 8] = ["cron", "intervalSeconds", "timeZone", "missed", "overlap", "batch", "startAt", "endAt"];
 
 #[derive(Args)]
 pub(crate) struct ExportArgs {

@@ -57,6 +57,7 @@ pub fn definition_of(task: &TaskView) -> Option<Create<'_>> {
         trace_parent: options.trace_parent.clone(),
         trace_state: options.trace_state.clone(),
         payload_encoding: options.payload_encoding,
+        scheduled: options.scheduled.clone(),
         retry: options.retry,
         attempt_timeout: options.attempt_timeout,
         labels: options.labels.clone(),

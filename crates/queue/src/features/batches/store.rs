@@ -120,6 +120,17 @@ impl Batches {
         limit.map_or(Ok(()), |limit| Err(Rejection::BatchLimit(limit)))
     }
 
+    /// Checks the limits for a new batch with one live task.
+    pub(crate) fn check_new(&self, tenant: &str) -> Result<(), Rejection> {
+        let limit = self.usage_of(tenant).exceeded_by(Usage { batches: 1, tasks: 1, ..Usage::default() }, &self.limits);
+        limit.map_or(Ok(()), |limit| Err(Rejection::BatchLimit(limit)))
+    }
+
+    /// Returns whether a sealed batch has not ended, or a redrive is about to wake it.
+    pub(crate) fn is_running(&self, id: &BatchId) -> bool {
+        self.resident.row_of(id).is_some_and(|row| !self.resident.get(row).has_ended()) || self.archive.has_reports(id)
+    }
+
     /// Checks the limits for further definitions of a batch.
     pub(super) fn check_bytes(&self, batch: &Batch, bytes: usize) -> Result<(), Rejection> {
         let of_batch = (batch.sums().bytes + bytes > self.limits.bytes).then_some(BatchLimit::Bytes);

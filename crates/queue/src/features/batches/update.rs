@@ -8,14 +8,18 @@ use crate::features::batches::batch::Batch;
 use crate::features::batches::edition::Rules;
 use crate::features::batches::header::Header;
 use crate::features::batches::legacy;
-use crate::features::batches::part::{HeldResult, Part};
+use crate::features::batches::part::{HeldResult, Part, Stage};
 use crate::features::batches::store::Batches;
 use crate::features::outbox::Outbox;
 use crate::format::codec;
 use crate::format::create::encoded_creation;
 use crate::task::context::Context;
 use crate::types::batch_limits::RESULTS_BYTES_MAX;
-use crate::types::batches::{AddTasks, BatchId, BatchOp, CANCELLED, Held, PartRun, Report, Rerun, batch_id, home_of};
+use crate::types::batches::{
+    AddTasks, BatchId, BatchOp, CANCELLED, Held, PartRun, Report, Rerun, batch_id, home_of, started_by,
+};
+use crate::types::create::Create;
+use crate::types::id::TaskId;
 use crate::types::op::Op;
 use crate::types::options::{BatchPart, TaskMetadata};
 use crate::types::outcome::Outcome;
@@ -102,6 +106,22 @@ impl<'a> BatchUpdate<'a> {
         let row = known.unwrap_or_else(|| batches.resident.insert(new));
         self.change_batch(row, |batch, rules| batch.add(request, parts, rules));
         Ok(())
+    }
+
+    /// Creates a sealed batch whose only task is the live `task`. The batch has the name of the task's schedule.
+    pub(crate) fn start_with(&mut self, task: TaskId, create: &Create<'_>) {
+        // Such a creation needs version 0.5 on all members, and this can be the first batch of the shard.
+        self.batches.adopt_reruns(self.index, self.now);
+        let (id, tenant) = (started_by(task), create.tenant);
+        let mut header = Header { created_in: self.index, ..Header::new(id, tenant, self.now) };
+        if let Some(scheduled) = create.options.as_ref().and_then(|options| options.scheduled.as_ref()) {
+            header.details.description.name.clone_from(&scheduled.name);
+        }
+        let mut part = Part::new(self.shard, Stage::Live(task));
+        (part.tracking.command, part.tracking.started_at) = (create.command.into(), self.now);
+        let request = AddTasks { tenant, id, key: id, is_new: true, is_sealed: true, ..AddTasks::default() };
+        let row = self.batches.resident.insert(Batch::new(header));
+        self.change_batch(row, |batch, rules| batch.add(&request, vec![part], rules));
     }
 
     fn rerun(&mut self, rerun: &Rerun<'_>) -> Result<(), Rejection> {

@@ -34,6 +34,8 @@ class Timing(TypedDict, total=False):
     """Which runs the server makes up for after an outage. Default: `once`."""
     overlap: Literal["allow", "skip"]
     """What happens to a run while the task of the last one has not ended. Default: `allow`."""
+    batch: bool
+    """Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch."""
     start_at: datetime
     """No run is earlier."""
     end_at: datetime
@@ -78,6 +80,7 @@ class Schedule:
     blocked: Blocked | None = None
     warnings: tuple[ServerWarning, ...] = ()
     owner: str | None = None
+    batch: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -173,4 +176,5 @@ def _members(task: NewTask, timing: Timing) -> dict[str, object]:
     bounds = {"startAt": timing.get("start_at"), "endAt": timing.get("end_at")}
     period = {name: timestamp(time) for name, time in bounds.items() if time is not None}
     schedule = {"task": members, "missed": timing.get("missed"), "overlap": timing.get("overlap"), **times, **period}
-    return {name: value for name, value in schedule.items() if value is not None}
+    batch = {"batch": True} if timing.get("batch") else {}
+    return {name: value for name, value in {**schedule, **batch}.items() if value is not None}

@@ -55,6 +55,12 @@ public final class Schedules {
             return this;
         }
 
+        /** Starts a batch with each run, to which its task can add. The run lasts until the batch has ended. */
+        public Times batch() {
+            wire.put("batch", true);
+            return this;
+        }
+
         /** Sets the time before which the schedule does not run. */
         public Times startAt(Instant time) {
             wire.put("startAt", time.toString());
