@@ -5,7 +5,7 @@
 
 use crate::channel::{Channels, Delivered};
 use crate::codec::Malformed;
-use crate::rows::{Changes, RowSource, Schema, Unreadable};
+use crate::rows::{Changes, RowLookup, RowSource, Schema, Unreadable};
 use crate::{Incarnation, Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps, Term};
 
 /// The shard and the cluster that a state machine serves.
@@ -92,6 +92,14 @@ impl From<Malformed> for UnknownOperation {
     }
 }
 
+/// Reads rows that a state machine has left in its checkpoint. It runs on another thread, with one version of the
+/// checkpoint: that of the last [`StateMachine::saved`] before its creation, or a later one.
+pub type Fetch<S> = Box<dyn FnOnce(&mut dyn RowLookup) -> Fetched<S> + Send>;
+
+/// Gives the rows of a [`Fetch`] to the state machine that has created it, between two entries. After an error, the
+/// machine has the rows that were intact, and asks for the others only if they are needed again.
+pub type Fetched<S> = Box<dyn FnOnce(&mut S) -> Result<(), Unreadable> + Send>;
+
 /// A deterministic state machine. It is replicated by applying the same entries on every node.
 pub trait StateMachine: Sized + Send + 'static {
     /// The outcome of an operation.
@@ -160,6 +168,30 @@ pub trait StateMachine: Sized + Send + 'static {
 
     /// Returns the clocks of the current entry, forced to be non-decreasing. A new leader's clocks continue from here.
     fn stamps(&self) -> Stamps;
+
+    /// Returns whether memory has all that the next entry can touch. The replica asks directly before each
+    /// [`StateMachine::begin_entry`]. If not, the entry waits for the next fetch, and the replica asks again.
+    fn prepare_entry<'a>(&mut self, entry: &EntryInfo, operations: impl Iterator<Item = &'a [u8]>) -> bool {
+        let _ = (entry, operations);
+        true
+    }
+
+    /// Like [`StateMachine::prepare_entry`], directly before [`StateMachine::query`].
+    fn prepare_query(&mut self, query: &Self::Query) -> bool {
+        let _ = query;
+        true
+    }
+
+    /// Evicts some saved state from memory, and returns the rows to read next. Does nothing until the last fetch has
+    /// ended. The replica calls it in every turn, after it has repeated the entry and the queries that wait.
+    fn page(&mut self) -> Option<Fetch<Self>> {
+        None
+    }
+
+    /// Returns whether [`StateMachine::page`] has work now.
+    fn wants_to_page(&self) -> bool {
+        false
+    }
 
     /// Begins an entry: adopts its clocks and processes the work that became due.
     fn begin_entry(&mut self, entry: &EntryInfo, effects: &mut Effects<Self>);

@@ -461,6 +461,38 @@ pub trait RowSource {
         table: TableId,
         visit: &mut dyn FnMut(u32, i64, Row<'_>) -> Result<(), Malformed>,
     ) -> Result<(), Unreadable>;
+
+    /// Returns access by key and by index. With it, a state machine may leave rows unread, and
+    /// [fetch](crate::machine::Fetch) them later.
+    fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
+        None
+    }
+}
+
+/// Finds rows of a checkpoint. They are the rows that [`RowSource::for_each`] visits, and are verified like those.
+pub trait RowLookup {
+    /// Returns a row, if it and its slice exist.
+    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Row<'_>>, Unreadable>;
+
+    /// Calls `visit` with the order, the key and the row of each entry in `range`, ascending, until it stops. The order
+    /// is 0 in an index without one. An error of `visit` means that the row is damaged.
+    fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), Unreadable>;
+}
+
+/// See [`RowLookup::walk`].
+pub type RowVisitor<'a> = dyn FnMut(i64, i64, Row<'_>) -> Result<ControlFlow<()>, Malformed> + 'a;
+
+/// Consecutive entries of an index. Its table is not sliced.
+#[derive(Clone, Copy, Debug)]
+pub struct IndexRange<'a> {
+    /// The table.
+    pub table: TableId,
+    /// The position of the index in its table.
+    pub index: usize,
+    /// The first values of the group: none, some or all.
+    pub group: &'a [Value<'a>],
+    /// Begins after this order and key. Only for a whole group of an index with an order.
+    pub after: Option<(i64, i64)>,
 }
 
 /// The names of earlier releases.
