@@ -1,4 +1,5 @@
-//! Keeps the reserves of accepted tasks current, and makes the shards conserve while there is pressure.
+//! Keeps the reserves of accepted tasks current, makes the shards conserve while there is pressure, and lets them
+//! page when a backlog grows.
 
 use std::time::Duration;
 
@@ -43,6 +44,10 @@ impl PressureWatch {
         for shard in shards.led().filter(|shard| self.usage[usize::from(shard.0)].is_conserving != conserves) {
             // The next reading shows whether it has taken effect.
             drop(shards.submit(shard, &operations::conserve(conserves)).await);
+        }
+        for shard in shards.led().filter(|shard| self.usage[usize::from(shard.0)].wants_paging) {
+            // This is refused while a member is older.
+            drop(shards.submit(shard, &operations::allow_paging()).await);
         }
         self.usage != before
     }

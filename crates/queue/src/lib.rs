@@ -18,11 +18,14 @@
 //! | `features` | bulk operations, callbacks, subscriptions, schedules, batches, the outbox; each has its own state |
 //! | `read` | answers to queries, and lists of tasks from a checkpoint |
 //! | `arrival` | creates or holds the tasks that batches send, which involves a rule and two features |
+//! | `reach` | the tasks that an operation can touch, which must be in memory before it is applied |
 //! | `machine` | [`QueueMachine`]: the order of an entry, and the dispatch of operations |
 //!
 //! The layers are private. The public modules below group their items by subject.
 //!
 //! # One entry
+//!
+//! If tasks are paged out, `prepare_entry` first makes the entry wait for those that it can touch.
 //!
 //! 1. `begin_entry` adopts the entry's clocks. Delays and leases whose time has come end, and then each feature removes
 //!    what has outlived its time. Held tasks enter the queues that have room.
@@ -57,12 +60,15 @@ mod read;
 
 mod arrival;
 
+mod reach;
+
 mod machine;
 
 pub use format::{codec, fit, record, version};
 pub use machine::QueueMachine;
 pub use read::groups;
 pub use state::queue::QUEUES_MAX;
+pub use task::paging::start::PAGING_HEAD;
 pub use types::backoff::{Backoff, BackoffPolicy};
 pub use types::id::{LeaseToken, TaskId, TaskKey};
 pub use types::op::Op;

@@ -3,7 +3,7 @@
 use base::channel::{Channels, Delivered};
 use base::codec::Malformed;
 use base::machine::{
-    Admission, Effects, EntryInfo, NextDue, Notice, ShardInfo, StateMachine, UnknownOperation, WaitKey,
+    Admission, Effects, EntryInfo, Fetch, NextDue, Notice, ShardInfo, StateMachine, UnknownOperation, WaitKey,
 };
 use base::rows::{Changes, RowSource, Schema, Unreadable};
 use base::{Incarnation, Index, Millis, ShardId, Stamps};
@@ -16,10 +16,12 @@ use crate::features::outbox;
 use crate::format::create::{is_creation, plain_creation};
 use crate::format::tables::SCHEMA;
 use crate::format::{codec, outcome_codec, version};
+use crate::reach::References;
 use crate::read::capacity::{Capacity, NodeLimits};
 use crate::read::query;
 use crate::rules::limits::queue_refusal;
 use crate::rules::{cancel, claim, create, delete, edit, lease, policy, redrive};
+use crate::state::paging::Scope;
 use crate::state::wait_keys::work_of;
 use crate::task::entry::earliest;
 use crate::task::restore;
@@ -72,6 +74,12 @@ impl QueueMachine {
         self.store.limit_payload_memory(bytes_max);
     }
 
+    /// Limits the memory for tasks that could be only in the checkpoint to `bytes_max`, without their payloads. It has
+    /// an effect after [`Op::AllowPaging`].
+    pub fn limit_resident(&mut self, bytes_max: u64) {
+        self.store.limit_resident(bytes_max);
+    }
+
     /// Limits what the changes for one save may need. From half of it on the machine wants a save, and at the limit its
     /// replica applies no entry until a save has begun.
     pub fn limit_saves(&mut self, save_max: Footprint) {
@@ -92,6 +100,12 @@ impl QueueMachine {
     /// restore adds one.
     pub fn epochs(&self) -> &[(u64, u64)] {
         &self.store.ids().epochs
+    }
+
+    /// Returns what finds the tasks of operations, if some tasks are not in memory.
+    fn references(&self) -> Option<References<'_>> {
+        let references = References { store: &self.store, schedules: &self.features.schedules };
+        self.store.has_paged(Scope::Ended).then_some(references)
     }
 
     fn capacity(&self) -> Capacity<'_> {
@@ -162,6 +176,10 @@ impl QueueMachine {
             Op::SetStorageQuota { tenant, bytes } => store.set_storage_quota(tenant, *bytes),
             Op::Conserve(begins) => {
                 store.conserve(*begins);
+                Ok(Outcome::Done)
+            }
+            Op::AllowPaging { head } => {
+                store.allow_paging(*head);
                 Ok(Outcome::Done)
             }
             Op::ForgetSessions { idle_since, keep } => {
@@ -263,6 +281,28 @@ impl StateMachine for QueueMachine {
 
     fn stamps(&self) -> Stamps {
         self.store.clocks()
+    }
+
+    fn prepare_entry<'a>(&mut self, entry: &EntryInfo, operations: impl Iterator<Item = &'a [u8]>) -> bool {
+        let reach = self.references().map(|references| references.of_entry(operations));
+        reach.is_none_or(|reach| self.store.prepare_entry(entry.stamps, &reach))
+    }
+
+    fn prepare_query(&mut self, query: &Query) -> bool {
+        let reach = self.references().map(|references| references.of_query(query));
+        reach.is_none_or(|reach| self.store.prepare_query(&reach))
+    }
+
+    fn page(&mut self) -> Option<Fetch<Self>> {
+        let request = self.store.page()?;
+        Some(Box::new(move |rows| {
+            let found = request.read(rows);
+            Box::new(move |machine: &mut QueueMachine| machine.store.load(found))
+        }))
+    }
+
+    fn wants_to_page(&self) -> bool {
+        self.store.wants_to_page()
     }
 
     fn begin_entry(&mut self, entry: &EntryInfo, effects: &mut Effects<Self>) {

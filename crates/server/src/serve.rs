@@ -37,8 +37,12 @@ use crate::exit::Exit;
 use crate::handlers::{Handlers, Protocols, transport_options};
 use crate::unjoined;
 
-/// The ended tasks that wait for the next save may take 1/`SAVE_PART` of the memory budget.
+/// The tasks that wait for the next save may take 1/`SAVE_PART` of the memory budget.
 const SAVE_PART: u64 = 32;
+
+/// Tasks that could be only on disk may take 1/`RESIDENT_PART` of the memory budget, up to the maximum in bytes.
+const RESIDENT_PART: u64 = 16;
+const RESIDENT_BYTES_MAX: u64 = 64 << 20;
 
 /// A running server.
 pub struct Server {
@@ -272,6 +276,13 @@ fn hooks(settings: &Settings, epochs: Arc<Epochs>, observers: Vec<Arc<dyn Observ
     let Settings { policy, limits, .. } = *settings;
     let payload_bytes = (limits.payload_cache_bytes / usize::from(settings.node.shards)) as u64;
     let batch_bytes = limits.memory_budget.map_or(0, |budget| config::batch_bytes(budget, settings.node.shards.into()));
+    let resident_bytes = match settings.node.data {
+        Data::Memory => u64::MAX,
+        Data::Directory(_) => {
+            let of_node = (limits.memory_budget.unwrap_or(u64::MAX) / RESIDENT_PART).min(RESIDENT_BYTES_MAX);
+            of_node / u64::from(settings.node.shards)
+        }
+    };
     let save_max = Footprint {
         memory: limits.memory_budget.map_or(u64::MAX, |budget| budget / SAVE_PART / u64::from(settings.node.shards)),
         disk: DiskDefaults::of(&settings.node.data, settings.node.shards).save_bytes,
@@ -282,6 +293,7 @@ fn hooks(settings: &Settings, epochs: Arc<Epochs>, observers: Vec<Arc<dyn Observ
             machine.limit_live_tasks(limits.live_tasks_max);
             machine.limit_batch_memory(batch_bytes);
             machine.limit_payload_memory(payload_bytes);
+            machine.limit_resident(resident_bytes);
             machine.limit_saves(save_max);
             epochs.set(machine);
         }),

@@ -420,3 +420,8 @@ fn done(outcome: Outcome) -> Option<()> {
 pub fn conserve(begins: bool) -> Proposal<'static, ()> {
     Proposal::new(Op::Conserve(begins), done)
 }
+
+/// Lets the replicas of a shard keep a backlog on disk.
+pub fn allow_paging() -> Proposal<'static, ()> {
+    Proposal::new(Op::AllowPaging { head: queue::PAGING_HEAD }, done)
+}

@@ -105,6 +105,12 @@ impl Schedules {
         Some(self.all[&row].task())
     }
 
+    /// Returns the task that makes a step skip its run, if it is still live.
+    pub(crate) fn overlapped(&self, step: &ScheduleStep<'_>) -> Option<TaskKey> {
+        let row = self.find(&step.of).ok().filter(|_| step.skips_overlap)?;
+        self.all[&row].last.map(|(_, task)| task.key)
+    }
+
     /// Adds a schedule, from a checkpoint or a new one.
     fn insert(&mut self, row: u64, schedule: TaskSchedule) {
         self.rows.insert(schedule.key(), row);

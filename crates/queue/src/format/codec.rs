@@ -67,6 +67,7 @@ const READMIT: u8 = 56;
 const REWRITE: u8 = 57;
 const CHECKED_BULK_START: u8 = 58;
 const BULK_STEP_WITH_NOTES: u8 = 59;
+const ALLOW_PAGING: u8 = 60;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -245,6 +246,10 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(POSTPONE_DELETION);
             bytes.put_varint(by.0);
         }
+        Op::AllowPaging { head } => {
+            bytes.put_u8(ALLOW_PAGING);
+            bytes.put_varint(u64::from(*head));
+        }
         Op::Conserve(begins) => bytes.extend([CONSERVE, u8::from(*begins)]),
         Op::SetStorageQuota { tenant, bytes: most } => {
             bytes.put_u8(SET_STORAGE_QUOTA);
@@ -365,6 +370,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         OUTBOX => Op::Outbox(OutboxOp::decode(r)?),
         CONFIGURE => Op::Configure(Policy::decode(r)?),
         POSTPONE_DELETION => Op::PostponeDeletion(Millis(r.varint()?)),
+        ALLOW_PAGING => Op::AllowPaging { head: r.narrow()? },
         CONSERVE => Op::Conserve(*[false, true].get(usize::from(r.u8()?)).ok_or(Malformed)?),
         SET_STORAGE_QUOTA => Op::SetStorageQuota { tenant: r.text()?, bytes: r.option()? },
         RESET_TIME => Op::ResetTime,
@@ -406,7 +412,7 @@ pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
     let mut reader = Reader::new(bytes);
     let r = &mut reader;
     match r.u8().ok()? {
-        CONFIGURE | CONSERVE | FORGET_SESSIONS | OUTBOX | POSTPONE_DELETION | RESET_TIME => return None,
+        ALLOW_PAGING | CONFIGURE | CONSERVE | FORGET_SESSIONS | OUTBOX | POSTPONE_DELETION | RESET_TIME => return None,
         CALLBACK => {
             let CallbackOp::Resend(resend) = CallbackOp::decode(r).ok()? else { return None };
             return Some(resend.tenant);

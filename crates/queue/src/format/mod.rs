@@ -9,6 +9,7 @@
 
 pub(crate) mod artifacts;
 pub(crate) mod attempt;
+pub(crate) mod backlog;
 pub(crate) mod batches;
 pub(crate) mod bulk;
 pub(crate) mod callbacks;

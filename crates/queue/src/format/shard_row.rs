@@ -33,6 +33,8 @@ pub(crate) struct ShardRow {
     pub(crate) is_conserving: bool,
     /// The number of sessions that [`crate::Op::ForgetSessions`] has removed. `None` before the first such operation.
     pub(crate) forgotten_sessions: Option<u64>,
+    /// See [`crate::Op::AllowPaging`].
+    pub(crate) paging_head: Option<u32>,
 }
 
 impl ShardRow {
@@ -55,6 +57,7 @@ impl ShardRow {
             row.added_number(self.keeps_callbacks.then_some(1));
             row.added_number(self.is_conserving.then_some(1));
             row.added_number(self.forgotten_sessions);
+            row.added_number(self.paging_head.map(u64::from));
         });
     }
 
@@ -80,6 +83,7 @@ impl ShardRow {
                 keeps_callbacks: r.added_number()?.is_some(),
                 is_conserving: r.added_number()?.is_some(),
                 forgotten_sessions: r.added_number()?,
+                paging_head: r.added_number()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
             })
         })
     }

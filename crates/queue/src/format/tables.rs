@@ -65,6 +65,11 @@ const OUTERMOST: &str = r#"options: 36 after "ancestors":[""#;
 const BY_BATCH: RowIndex = RowIndex { name: "batch", group: &[BATCH], order: None, present: Some(BATCH) };
 const BY_OUTERMOST: RowIndex =
     RowIndex { name: "outermost", group: &[OUTERMOST], order: None, present: Some(OUTERMOST) };
+/// The expiry precedes the labels, which can have the same name. The other two only show that a task has such a key.
+const EXPIRY: &str = r#"options: number after "expiresAt":"#;
+const ORDERING: &str = r#"options: 1 after "orderingKey":"#;
+const FAIRNESS: &str = r#"options: 1 after "fairnessKey":"#;
+
 const STATE_OF_QUEUE: &[&str] = &["tenant", "command", "state"];
 const BY_END: RowIndex = RowIndex { name: "finished", group: &[], order: Some("finished_at"), present: None };
 const OF_ENDED: &[RowIndex] = &[BY_QUEUE, BY_KEY, BY_END, BY_BATCH, BY_OUTERMOST];
@@ -104,6 +109,9 @@ pub(crate) const TABLES: &[Table] = &[
             },
             BY_BATCH,
             BY_OUTERMOST,
+            RowIndex { name: "expiry", group: &[], order: Some(EXPIRY), present: Some(EXPIRY) },
+            RowIndex { name: "ordering", group: &[ORDERING], order: None, present: Some(ORDERING) },
+            RowIndex { name: "fairness", group: &[FAIRNESS], order: None, present: Some(FAIRNESS) },
         ],
     },
     Table { name: "payloads", sliced: false, columns: columns! { payload TEXT }, indexes: &[] },
@@ -119,6 +127,7 @@ pub(crate) const TABLES: &[Table] = &[
             pause_ends INTEGER, paused_until INTEGER, pause_reason TEXT, paused_by TEXT, policy TEXT NULL,
             policy_version INTEGER NULL, policy_created_at INTEGER NULL, policy_updated_at INTEGER NULL,
             rate_credit INTEGER NULL, rate_at INTEGER NULL, rate_opens INTEGER NULL, key_credits BLOB NULL,
+            backlog BLOB NULL, dead_letters BLOB NULL,
         },
         indexes: &[],
     },
@@ -152,7 +161,7 @@ pub(crate) const TABLES: &[Table] = &[
             shard INTEGER, lease_clock INTEGER, schedule_clock INTEGER, next_place INTEGER, next_slice INTEGER,
             live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
             first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
-            conserving INTEGER NULL, forgotten_sessions INTEGER NULL,
+            conserving INTEGER NULL, forgotten_sessions INTEGER NULL, paging_head INTEGER NULL,
         },
         indexes: &[],
     },

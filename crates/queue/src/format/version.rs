@@ -72,6 +72,7 @@ impl Op<'_> {
             Op::PostponeDeletion(_)
             | Op::ResetTime
             | Op::Conserve(_)
+            | Op::AllowPaging { .. }
             | Op::SetStorageQuota { .. }
             | Op::Declare(_)
             | Op::Readmit(_)

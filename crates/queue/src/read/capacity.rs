@@ -4,6 +4,7 @@ use crate::features::list::Features;
 use crate::format::codec;
 use crate::rules::lease::leased_slot;
 use crate::rules::limits::queue_refusal;
+use crate::state::paging::REDRIVABLE_BYTES;
 use crate::task::store::TaskStore;
 use crate::types::admission::{
     Demand, Footprint, Occupant, Pressure, ShardUsage, Shortage, Storage, TASK_BYTES, admit,
@@ -19,9 +20,8 @@ use crate::types::session::SESSION_BYTES;
 /// this much in their queues.
 const WAITING_TASK_BYTES: u64 = 256;
 
-/// Estimates for the description of a shortage, in bytes.
+/// An estimate for the description of a shortage, in bytes.
 const KEY_BYTES: u64 = 50;
-const REDRIVABLE_BYTES: u64 = 90;
 
 /// The limits of this node for one shard. They are not replicated. 0 means no limit.
 #[derive(Clone, Copy, Default)]
@@ -112,6 +112,9 @@ impl Capacity<'_> {
         let (tasks, batches) = (self.store.tasks(), self.features.observers.batches.usage());
         let [completed, failed, dead] = self.store.ended().ledger.totals();
         let live = tasks.len() as u64 * TASK_BYTES + tasks.sizes.extras;
+        let in_memory = tasks.resident();
+        let live_memory = in_memory.tasks * TASK_BYTES + in_memory.extras + self.store.payload_memory();
+        let located = |tasks: u64| tasks.min(self.store.ended().redrivable.len() as u64) * REDRIVABLE_BYTES;
         let sessions = self.store.session_usage();
         let held = self.features.held.usage();
         let resident = batches.bytes as u64 + held.bytes + (batches.tasks as u64 + held.tasks) * TASK_BYTES;
@@ -120,22 +123,21 @@ impl Capacity<'_> {
         let both = |bytes| Footprint { memory: bytes, disk: bytes };
         ShardUsage {
             occupants: vec![
-                (
-                    Occupant::LiveTasks,
-                    Footprint { memory: live + self.store.payload_memory(), disk: live + tasks.sizes.payloads },
-                ),
+                (Occupant::LiveTasks, Footprint { memory: live_memory, disk: live + tasks.sizes.payloads }),
                 (
                     Occupant::EndedTasks,
-                    Footprint { memory: failed.tasks * REDRIVABLE_BYTES, disk: completed.bytes + failed.bytes },
+                    Footprint { memory: located(failed.tasks), disk: completed.bytes + failed.bytes },
                 ),
-                (Occupant::DeadLetters, Footprint { memory: dead.tasks * REDRIVABLE_BYTES, disk: dead.bytes }),
+                (Occupant::DeadLetters, Footprint { memory: located(dead.tasks), disk: dead.bytes }),
                 (Occupant::Batches, Footprint { memory: resident, disk: resident + dormant + copied }),
                 (Occupant::Keys, both(self.store.key_count() as u64 * KEY_BYTES)),
                 (Occupant::Schedules, both(self.features.schedules.bytes() as u64)),
                 (Occupant::Sessions, both(sessions.count * SESSION_BYTES)),
             ],
             live_tasks: tasks.len() as u64,
-            retried_tasks: tasks.sizes.errors,
+            paged_tasks: tasks.paged.tasks,
+            wants_paging: self.store.wants_paging(),
+            retried_tasks: in_memory.errors,
             waiting_tasks: batches.waiting as u64 + held.tasks,
             unstarted_bytes: (batches.bytes + self.features.observers.outbox.bytes) as u64 + held.bytes + dormant,
             is_conserving: self.store.is_conserving(),

@@ -7,6 +7,7 @@ use base::Millis;
 use crate::state::holders::Holder;
 use crate::state::queue::Queue;
 use crate::state::task::{Slot, Stage};
+use crate::state::window::Order;
 use crate::task::store::TaskStore;
 use crate::types::query::{Answer, QueuesOf, Since};
 use crate::types::stats::{Holding, QueueStats};
@@ -112,11 +113,13 @@ pub(super) fn ages(store: &TaskStore, queue: Option<&Queue>, bounds: &[Millis]) 
     let mut left = AGES_MAX;
     let age = |slot| store.clocks().schedule - store.tasks().get(slot).updated_at;
     let place = |age: Millis| bounds.partition_point(|bound| *bound <= age);
-    for list in queue.into_iter().flat_map(|queue| &queue.lists) {
+    for (priority, list) in (0..).zip(queue.into_iter().flat_map(|queue| &queue.lists)) {
+        let window = queue.and_then(|queue| queue.windows.get(&Order::Ready(priority)));
         let mut next = list.first();
         let mut oldest = Millis(0);
-        let mut rest = u64::from(list.length);
-        while let Some(slot) = next.filter(|_| left > 0) {
+        let mut rest = u64::from(list.length) + window.map_or(0, |window| window.unlisted());
+        let unread = window.filter(|window| window.paged > 0).map_or(0, |window| rest - window.head as u64);
+        while let Some(slot) = next.filter(|_| left > 0 && rest > unread) {
             oldest = age(slot);
             counts[place(oldest)] += 1;
             (left, rest) = (left - 1, rest - 1);
@@ -125,8 +128,9 @@ pub(super) fn ages(store: &TaskStore, queue: Option<&Queue>, bounds: &[Millis]) 
                 _ => None,
             };
         }
-        let (Some(first), Some(last)) = (next, list.last()) else { continue };
-        let (oldest, newest) = (oldest.max(age(first)), age(last));
+        let Some(last) = list.last().filter(|_| rest > 0) else { continue };
+        let oldest = oldest.max(next.map_or(oldest, age));
+        let newest = age(last).min(window.map_or(Millis::MAX, |window| store.clocks().schedule - window.newest));
         is_estimated |= place(oldest) != place(newest);
         for part in 0..PARTS {
             let age = oldest.0 - (oldest.0 - newest.0.min(oldest.0)) * part / (PARTS - 1);

@@ -83,6 +83,7 @@ impl Op<'_> {
             | Op::Outbox(_)
             | Op::Configure(_)
             | Op::Conserve(_)
+            | Op::AllowPaging { .. }
             | Op::PostponeDeletion(_)
             | Op::ResetTime => Demand::Nothing,
         }

@@ -14,8 +14,7 @@ pub(crate) fn check_limits(store: &TaskStore, queue: u32) -> Result<(), Rejectio
 /// Returns whether a queue has its maximum of ready and delayed tasks.
 pub(crate) fn is_full(store: &TaskStore, queue: u32) -> bool {
     let most = store.queue_policy(queue).and_then(|own| own.limits.pending);
-    let entry = store.tasks().queue(queue);
-    most.is_some_and(|most| entry.ready() as u64 + entry.delayed.len() >= most)
+    most.is_some_and(|most| store.tasks().queue(queue).pending() >= most)
 }
 
 /// Refuses a payload that is too large for its queue.

@@ -104,7 +104,8 @@ impl KeyBindings {
         })
     }
 
-    fn get(&self, scope: &[u8; 16]) -> Option<BoundKey> {
+    /// Returns the key, even if its window is over.
+    pub(crate) fn get(&self, scope: &[u8; 16]) -> Option<BoundKey> {
         match self.index[table(scope)].find(hash(scope), |place| self.logs.get(*place).scope == *scope) {
             Some(place) => Some(self.logs.get(*place)),
             None => self.until_ended.get(scope).map(|binding| binding.of(*scope)),

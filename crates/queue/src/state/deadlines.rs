@@ -2,11 +2,13 @@
 //! schedule clock.
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use base::machine::NextDue;
 use base::{LeaseTime, ScheduleTime, Stamps};
 
 use crate::state::task::{Due, estimate};
+use crate::state::window::{Order, Position};
 
 /// The deadlines of a shard: those of all leases, and the first one of each queue with delayed tasks.
 #[derive(Default)]
@@ -31,9 +33,21 @@ pub(crate) struct Delayed {
 type Heads<T> = BTreeSet<(T, u64, u32)>;
 
 impl Delayed {
-    /// Returns the number of tasks.
-    pub(crate) fn len(&self) -> u64 {
-        (self.lease.len() + self.schedule.len()) as u64
+    /// Returns the number of tasks in memory that wait in this order.
+    pub(crate) fn len(&self, order: Order) -> u64 {
+        match order {
+            Order::Ready(_) => 0,
+            Order::Lease => self.lease.len() as u64,
+            Order::Schedule => self.schedule.len() as u64,
+        }
+    }
+
+    /// Returns the positions of those tasks after the given one.
+    pub(crate) fn after(&self, order: Order, (time, key): Position) -> impl Iterator<Item = Position> {
+        let lease = self.lease.range((Excluded((LeaseTime(time), key)), Unbounded));
+        let lease = lease.take_while(move |_| order == Order::Lease).map(|(time, key)| (time.0, *key));
+        let schedule = self.schedule.range((Excluded((ScheduleTime(time), key)), Unbounded));
+        lease.chain(schedule.take_while(move |_| order == Order::Schedule).map(|(time, key)| (time.0, *key)))
     }
 
     /// Returns the due time of the first task, estimated on the schedule clock.
@@ -66,7 +80,35 @@ fn free<T: Ord + Copy>(of_queue: &mut BTreeSet<(T, u64)>, heads: &mut Heads<T>, 
     }
 }
 
+/// Merges the delays of all queues, and returns the first `limit` tasks that are due.
+fn merge<'a, T: Ord + Copy + 'a>(
+    heads: &Heads<T>,
+    now: T,
+    limit: usize,
+    of_queue: impl Fn(u32) -> &'a BTreeSet<(T, u64)>,
+) -> impl Iterator<Item = u64> {
+    let mut heads: Heads<T> = heads.iter().take_while(|(time, ..)| *time <= now).take(limit).copied().collect();
+    let next = move || {
+        let (time, key, queue) = heads.pop_first().filter(|(time, ..)| *time <= now)?;
+        let next = of_queue(queue).range((Excluded((time, key)), Unbounded)).next();
+        heads.extend(next.map(|(time, key)| (*time, *key, queue)));
+        Some(key)
+    };
+    std::iter::from_fn(next).take(limit)
+}
+
 impl DueIndex {
+    /// Returns the first `limit` delayed tasks of each clock that are due.
+    pub(crate) fn first_delays<'a>(
+        &self,
+        now: Stamps,
+        limit: usize,
+        of_queue: impl Fn(u32) -> &'a Delayed + Copy,
+    ) -> impl Iterator<Item = u64> {
+        let lease = merge(&self.delays, now.lease, limit, move |queue| &of_queue(queue).lease);
+        lease.chain(merge(&self.schedule, now.schedule, limit, move |queue| &of_queue(queue).schedule))
+    }
+
     pub(crate) fn delay(&mut self, of_queue: &mut Delayed, queue: u32, due: Due, key: u64) {
         match due {
             Due::Lease(time) => hold(&mut of_queue.lease, &mut self.delays, queue, (time, key)),

@@ -21,6 +21,8 @@ pub(crate) struct SaveState {
     pub(crate) row: bool,
     /// Whether the same holds for the row of its payload, which is written once.
     pub(crate) payload: bool,
+    /// The number of the save that has last written its row.
+    pub(crate) save: u8,
 }
 
 /// The live tasks, queues and tenants whose rows changed since the last freeze.

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::codec::Malformed;
 use base::map::IdMap;
 use base::rows::TableId;
 use base::{Index, LeaseTime, Millis, ScheduleTime};
 
-use crate::format::record::Record;
+use crate::format::record::{Record, RecordPlace, stored_bytes};
 use crate::format::tables::{COMPLETED, DEAD};
 use crate::state::ledger::Ledger;
 use crate::state::queue::QueueName;
 use crate::types::policy::Retention;
+use crate::types::task::TaskView;
 
 /// Ended tasks of one table and one period.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +30,6 @@ pub(crate) struct Slice {
     /// The end time of the last task with an idempotency key. Such a task is kept until its key expires. A step of the
     /// schedule clock can set a later time.
     pub(crate) last_keyed: Option<LeaseTime>,
-    /// The tasks in the slice that can be redriven.
-    pub(crate) redrivable: Vec<u64>,
 }
 
 /// The location of an ended task that can be redriven.
@@ -64,6 +64,8 @@ pub(crate) struct EndedTasks {
     pub(crate) next_slice: u32,
     /// A hash table would need three times its size to grow, and would keep its memory after a purge.
     pub(crate) redrivable: BTreeMap<u64, Redrivable>,
+    /// The number of dead letters by queue and slice.
+    pub(crate) dead: BTreeMap<(u32, u32), u64>,
     pub(crate) ledger: Ledger,
     /// Tasks that ended since the last freeze.
     pub(crate) recent: IdMap<UnsavedRecord>,
@@ -73,6 +75,33 @@ pub(crate) struct EndedTasks {
     pub(crate) saving: IdMap<UnsavedRecord>,
     /// For encoding records.
     pub(crate) buffer: Vec<u8>,
+}
+
+impl EndedTasks {
+    /// Returns the number of tasks that can be redriven.
+    pub(crate) fn count(&self) -> u64 {
+        let [_, failed, dead] = self.ledger.totals();
+        failed.tasks + dead.tasks
+    }
+
+    /// Returns whether the locations of some of them are only in the checkpoint.
+    pub(crate) fn has_paged(&self) -> bool {
+        self.count() > self.redrivable.len() as u64
+    }
+
+    /// Returns whether a task has a record that readers of the checkpoint may not see yet.
+    pub(crate) fn is_unsaved(&self, key: u64) -> bool {
+        self.recent.contains_key(&key) || self.saving.contains_key(&key)
+    }
+}
+
+impl Redrivable {
+    /// Returns the location of a task whose record is in the checkpoint.
+    pub(crate) fn of(task: TaskView, RecordPlace { table, slice }: RecordPlace) -> Result<Redrivable, Malformed> {
+        let (bytes, ended_at) = (stored_bytes(&task), task.ended_at.ok_or(Malformed)?);
+        let queue = Arc::new(QueueName { tenant: task.tenant, command: task.command });
+        Ok(Redrivable { slice, table, ended_at, bytes, queue })
+    }
 }
 
 pub(crate) fn kept_for(table: TableId, retention: &Retention) -> Millis {

@@ -1,7 +1,7 @@
 //! How much the ended tasks of each tenant occupy in each slice.
 //!
-//! A start counts the tasks that can be redriven, because it reads them anyway. The sums of completed tasks have rows.
-//! Each member begins these at its upgrade from data format 3, so apply must not depend on them.
+//! The sums of completed tasks have rows. Each member begins these at its upgrade from data format 3, so apply must not
+//! depend on them. The other sums are exact: a start counts their tasks, until paging gives them rows too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use base::rows::{Changes, RowReader};
 
 use crate::format::record::RecordPlace;
 use crate::format::tables::{COMPLETED, USAGE};
+use crate::state::wait_keys::work_of;
 use crate::types::queue_policy::Usage;
 
 #[derive(Default)]
@@ -20,13 +21,15 @@ pub(crate) struct Ledger {
     totals: [Usage; 3],
     /// The tenants with a changed share.
     changed: Vec<Arc<str>>,
+    /// Whether the shares of all tables have rows.
+    saves_all: bool,
 }
 
 /// The tasks of one tenant in one slice.
 #[derive(Clone, Copy)]
 struct Share {
     place: RecordPlace,
-    /// The key of its row, which is that of its first task.
+    /// The key of its row, which is that of its first completed task, or else a hash of its tenant.
     row: u64,
     usage: Usage,
     is_changed: bool,
@@ -40,6 +43,10 @@ pub(crate) struct UsageRow {
 
 impl UsageRow {
     pub(crate) fn put(&self, changes: &mut Changes) {
+        // A replica that has counted the tasks at its start does not know empty shares.
+        if self.share.place.table != COMPLETED && self.share.usage.tasks == 0 {
+            return changes.delete(USAGE, self.share.place.slice, self.share.row as i64);
+        }
         changes.put(USAGE, self.share.place.slice, self.share.row as i64, |row| {
             row.text(&self.tenant);
             row.number(self.share.usage.tasks);
@@ -62,7 +69,7 @@ impl Ledger {
     pub(crate) fn add(&mut self, tenant: &str, place: RecordPlace, key: u64, bytes: u32) {
         let add = |usage: Usage| Usage { tasks: usage.tasks + 1, bytes: usage.bytes + u64::from(bytes) };
         if !self.change(tenant, place.slice, add) {
-            self.open(tenant, place, key);
+            self.open(tenant, place, if place.table == COMPLETED { key } else { work_of(tenant).0 >> 1 });
             self.change(tenant, place.slice, add);
         }
     }
@@ -90,6 +97,15 @@ impl Ledger {
         });
     }
 
+    /// Gives the shares of all tables rows from now on.
+    pub(crate) fn save_all(&mut self) {
+        self.saves_all = true;
+        for (tenant, shares) in &mut self.tenants {
+            shares.iter_mut().for_each(|share| share.is_changed |= share.place.table != COMPLETED);
+            self.changed.push(tenant.clone());
+        }
+    }
+
     /// Returns the rows that have changed since the last call.
     pub(crate) fn freeze(&mut self) -> Vec<UsageRow> {
         let mut rows = Vec::new();
@@ -102,14 +118,9 @@ impl Ledger {
         rows
     }
 
-    pub(crate) fn restore(&mut self, slice: u32, key: u64, row: &mut RowReader<'_>) -> Result<(), Malformed> {
+    pub(crate) fn restore(&mut self, place: RecordPlace, key: u64, row: &mut RowReader<'_>) -> Result<(), Malformed> {
         let (tenant, usage) = (row.text()?, Usage { tasks: row.number()?, bytes: row.number()? });
-        let mut share = Share {
-            place: RecordPlace { table: COMPLETED, slice },
-            row: key,
-            usage: Usage::default(),
-            is_changed: false,
-        };
+        let mut share = Share { place, row: key, usage: Usage::default(), is_changed: false };
         replace(&mut self.totals, &share, usage);
         share.usage = usage;
         self.tenants.entry(tenant.into()).or_default().push(share);
@@ -130,7 +141,7 @@ impl Ledger {
         let usage = change(share.usage);
         replace(&mut self.totals, share, usage);
         share.usage = usage;
-        if share.place.table == COMPLETED && !std::mem::replace(&mut share.is_changed, true) {
+        if (self.saves_all || share.place.table == COMPLETED) && !std::mem::replace(&mut share.is_changed, true) {
             self.changed.push(tenant.into());
         }
         true

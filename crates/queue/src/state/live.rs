@@ -6,12 +6,12 @@ use std::sync::Arc;
 use base::machine::{NextDue, WaitKey};
 use base::map::IdMap;
 
+use crate::format::backlog::Sizes;
 use crate::state::deadlines::DueIndex;
 use crate::state::dirty::{DirtyMark, DirtySet};
 use crate::state::extras::Extras;
 use crate::state::lanes::FullCredits;
 use crate::state::limiter::Openings;
-use crate::state::packed::Field;
 use crate::state::pause::Pauses;
 use crate::state::queue::{Queue, Supplier, Tenant};
 use crate::state::queue_table::QueueTable;
@@ -41,7 +41,9 @@ pub(crate) struct LiveTasks {
     pub(crate) quotas: usize,
     /// The same for stored bytes.
     pub(crate) storage_quotas: usize,
+    /// The sums of all live tasks, and of those that are only in the checkpoint.
     pub(crate) sizes: Sizes,
+    pub(crate) paged: Sizes,
     /// Queues whose tasks more workers find than before. Claims that wait for them are not woken yet.
     pub(crate) opened: Vec<u32>,
     /// The same for tenants that have room again.
@@ -49,16 +51,6 @@ pub(crate) struct LiveTasks {
     /// Keys of waiting claims that have to wait for other keys now.
     pub(crate) moved: Vec<WaitKey>,
     pub(crate) changed: DirtySet,
-}
-
-/// Sums over all live tasks.
-#[derive(Default)]
-pub(crate) struct Sizes {
-    /// The sizes of their payloads and of their extras, in bytes.
-    pub(crate) payloads: u64,
-    pub(crate) extras: u64,
-    /// The number of tasks that have an error.
-    pub(crate) errors: u64,
 }
 
 impl LiveTasks {
@@ -80,6 +72,7 @@ impl LiveTasks {
             quotas: 0,
             storage_quotas: 0,
             sizes: Sizes::default(),
+            paged: Sizes::default(),
             opened: Vec::new(),
             opened_tenants: Vec::new(),
             moved: Vec::new(),
@@ -89,7 +82,14 @@ impl LiveTasks {
 
     /// Returns the number of live tasks.
     pub(crate) fn len(&self) -> usize {
-        self.slab.len()
+        self.slab.len() + self.paged.tasks as usize
+    }
+
+    /// Returns the sums of the tasks in memory.
+    pub(crate) fn resident(&self) -> Sizes {
+        let mut sizes = self.sizes;
+        sizes.change(self.paged, u64::saturating_sub);
+        sizes
     }
 
     pub(crate) fn find(&self, key: u64) -> Option<Slot> {
@@ -169,33 +169,29 @@ impl LiveTasks {
         self.add_usage(slot);
     }
 
-    /// Adds a task to the usage of its tenant and of the shard.
+    /// Adds a task to the usage of its queue, its tenant and the shard.
     pub(crate) fn add_usage(&mut self, slot: Slot) {
-        self.change_usage(slot, |sum, part| *sum += part);
-    }
-
-    pub(crate) fn remove_usage(&mut self, slot: Slot) {
-        self.change_usage(slot, |sum, part| *sum -= part);
-    }
-
-    fn change_usage(&mut self, slot: Slot, change: impl Fn(&mut u64, u64)) {
         let task = self.slab.get(slot);
-        let tenant = &mut self.tenants[self.queues[task.queue as usize].owner as usize];
-        let (payload, extras) = (task.payload.len() as u64, task.extra_bytes() as u64);
-        change(&mut tenant.usage.tasks, 1);
-        change(&mut tenant.usage.bytes, payload);
-        change(&mut tenant.extra_bytes, extras);
-        change(&mut self.sizes.payloads, payload);
-        change(&mut self.sizes.extras, extras);
-        change(&mut self.sizes.errors, task.has(Field::LastError).into());
+        self.change_usage(task.queue, task.sizes(), u64::saturating_add);
+    }
+
+    /// The saved sum of extras may come from a version that packs them differently, so the sums stop at 0.
+    pub(crate) fn remove_usage(&mut self, slot: Slot) {
+        let task = self.slab.get(slot);
+        self.change_usage(task.queue, task.sizes(), u64::saturating_sub);
+    }
+
+    pub(crate) fn change_usage(&mut self, queue: u32, part: Sizes, combine: impl Fn(u64, u64) -> u64) {
+        let queue = &mut self.queues[queue as usize];
+        let tenant = &mut self.tenants[queue.owner as usize];
+        tenant.usage.tasks = combine(tenant.usage.tasks, part.tasks);
+        tenant.usage.bytes = combine(tenant.usage.bytes, part.payloads);
+        tenant.extra_bytes = combine(tenant.extra_bytes, part.extras);
+        queue.sizes.change(part, &combine);
+        self.sizes.change(part, &combine);
     }
 
     pub(crate) fn has_storage_quotas(&self) -> bool {
         self.storage_quotas > 0
-    }
-
-    /// Counts a dead task that a checkpoint contains.
-    pub(crate) fn restore_dead(&mut self, queue: u32) {
-        self.queues[queue as usize].counters.dead += 1;
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base::machine::WaitKey;
 use base::{Index, LeaseTime, ScheduleTime};
 
+use crate::format::backlog::Sizes;
 use crate::state::deadlines::Delayed;
 use crate::state::dirty::DirtyMark;
 use crate::state::holders::Holders;
@@ -14,6 +15,7 @@ use crate::state::limiter::{Access, QueueLimiter, TenantLimiter};
 use crate::state::pause::Pause;
 use crate::state::task::Slot;
 use crate::state::wait_keys::{work_in, work_of};
+use crate::state::window::{Order, Window};
 use crate::types::queue_policy::{Quota, Usage};
 use crate::types::stats::{Depth, Totals};
 use crate::types::task::PRIORITIES;
@@ -45,6 +47,9 @@ pub(crate) struct Queue {
     pub(crate) owner: u32,
     pub(crate) lists: [List; PRIORITIES],
     pub(crate) delayed: Delayed,
+    /// For each of those that continues on disk, what memory has of it.
+    pub(crate) windows: BTreeMap<Order, Window>,
+    pub(crate) sizes: Sizes,
     pub(crate) holders: Holders,
     pub(crate) counters: Counters,
     /// The pause, if the queue is paused.
@@ -112,7 +117,7 @@ pub(crate) struct Tenant {
     /// Its limits, if it has some.
     pub(crate) limiter: Option<Box<TenantLimiter>>,
     pub(crate) quota: Quota,
-    /// Not saved: it follows from the live tasks.
+    /// Not saved: it follows from its queues.
     pub(crate) usage: Usage,
     /// The size of the extras of its live tasks, and its quota of stored bytes.
     pub(crate) extra_bytes: u64,
@@ -149,6 +154,8 @@ impl Queue {
             owner,
             lists: [List { head: Slot::NONE, tail: Slot::NONE, length: 0, round: 0 }; PRIORITIES],
             delayed: Delayed::default(),
+            windows: BTreeMap::new(),
+            sizes: Sizes::default(),
             holders: Holders::default(),
             counters: Counters::default(),
             pause: None,
@@ -165,12 +172,26 @@ impl Queue {
 
     pub(crate) fn depth(&self) -> Depth {
         Depth {
-            ready: std::array::from_fn(|priority| u64::from(self.lists[priority].length + self.held(priority))),
-            delayed: self.delayed.len(),
+            ready: std::array::from_fn(|priority| self.waiting(Order::Ready(priority as u8))),
+            delayed: self.waiting(Order::Lease) + self.waiting(Order::Schedule),
             retrying: self.delayed.retrying,
             leased: self.holders.leases,
             dead: self.counters.dead,
         }
+    }
+
+    /// Returns the number of ready and delayed tasks.
+    pub(crate) fn pending(&self) -> u64 {
+        self.sizes.tasks - self.holders.leases
+    }
+
+    /// Returns the number of ready tasks of a priority, or of delayed tasks of a clock.
+    pub(crate) fn waiting(&self, order: Order) -> u64 {
+        let indexed = match order {
+            Order::Ready(priority) => u64::from(self.lists[usize::from(priority)].length + self.held(priority.into())),
+            Order::Lease | Order::Schedule => self.delayed.len(order),
+        };
+        indexed + self.windows.get(&order).map_or(0, Window::unlisted)
     }
 
     /// Returns the number of ready tasks of all priorities.
@@ -178,9 +199,10 @@ impl Queue {
         self.listed() + (0..PRIORITIES).map(|priority| self.held(priority) as usize).sum::<usize>()
     }
 
-    /// Returns the number of ready tasks in the lists.
+    /// Returns the number of ready tasks in the lists, including their parts on disk.
     pub(crate) fn listed(&self) -> usize {
-        self.lists.iter().map(|list| list.length as usize).sum()
+        let unlisted = self.windows.range(..Order::Lease).map(|(_, window)| window.unlisted() as usize);
+        self.lists.iter().map(|list| list.length as usize).chain(unlisted).sum()
     }
 
     /// Returns the ready tasks with keys that can be the oldest, see [`KeyedTasks::first_of_each`].

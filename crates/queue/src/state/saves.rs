@@ -35,6 +35,10 @@ pub(crate) struct PendingRows {
     pub(crate) frozen: Option<FrozenRows>,
     /// The disk space that the next save can need until it has ended, in bytes.
     pub(crate) disk_bytes: u64,
+    /// The memory of the live tasks that can be paged out only after the next save, in bytes.
+    pub(crate) live_bytes: u64,
+    /// The number of the latest save. It wraps around, which can only keep a task in memory for another sweep.
+    pub(crate) number: u8,
 }
 
 /// The size of a page of the checkpoint, in bytes.

@@ -121,6 +121,16 @@ impl Slab {
         task
     }
 
+    /// Returns the first slot in use whose number is at least `number`.
+    pub(crate) fn first_from(&self, number: u32) -> Option<Slot> {
+        let mut chunks = self.chunks.iter().enumerate().skip(number as usize / CHUNK);
+        chunks.find_map(|(place, chunk)| {
+            let skipped = (number as usize).saturating_sub(place * CHUNK);
+            let index = chunk.tasks.iter().skip(skipped).position(Option::is_some)?;
+            Some(Slot((place * CHUNK + skipped + index) as u32))
+        })
+    }
+
     pub(crate) fn get(&self, slot: Slot) -> &Task {
         self.chunks[slot.0 as usize / CHUNK].tasks[slot.0 as usize % CHUNK].as_ref().expect("the slot is in use")
     }

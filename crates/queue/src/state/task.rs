@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base::{Index, LeaseTime, Millis, ScheduleTime, Stamps};
 
+use crate::format::backlog::Sizes;
 use crate::state::dirty::SaveState;
 use crate::state::extras::{Extras, Reports};
 use crate::state::packed::Field;
@@ -133,6 +134,12 @@ impl Task {
 
     pub(crate) fn extra_bytes(&self) -> usize {
         self.extras.as_deref().map_or(0, Extras::size)
+    }
+
+    /// Returns what the task adds to the sums of its queue.
+    pub(crate) fn sizes(&self) -> Sizes {
+        let (payloads, extras) = (self.payload.len() as u64, self.extra_bytes() as u64);
+        Sizes { tasks: 1, payloads, extras, errors: self.has(Field::LastError).into() }
     }
 
     pub(crate) fn history(&self) -> &[u8] {

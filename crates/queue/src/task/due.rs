@@ -83,6 +83,7 @@ impl TaskStore {
     pub(crate) fn is_overdue(&self) -> bool {
         let next = self.tasks.pauses.next().into_iter().chain(self.tasks.openings.next()).min();
         let task = self.tasks.due.next_expired(&self.clocks).or_else(|| self.tasks.due.next(&self.clocks));
-        task.is_some() || next.is_some_and(|time| time <= self.clocks.lease)
+        let may_expire = self.paging.expiry_frontier.is_some_and(|(time, _)| time <= self.clocks.schedule.0);
+        task.is_some() || may_expire || next.is_some_and(|time| time <= self.clocks.lease)
     }
 }

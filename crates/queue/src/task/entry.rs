@@ -1,5 +1,6 @@
 //! The course of an entry: its clocks, the ranks of its tasks and leases, and its effects.
 
+use base::ScheduleTime;
 use base::machine::{EntryInfo, NextDue};
 
 use crate::format::events::EventBuffer;
@@ -15,6 +16,7 @@ impl TaskStore {
     /// Adopts an entry and its clocks.
     pub(crate) fn begin_entry(&mut self, entry: &EntryInfo) {
         self.entry = *entry;
+        self.paging.horizon = None;
         self.terms.note(entry.index, entry.term);
         self.originator = Originator::SYSTEM;
         self.counts = EntryCounts::default();
@@ -35,8 +37,10 @@ impl TaskStore {
 
     /// Returns when [`TaskStore::apply_due`] has work again.
     pub(crate) fn next_due(&self, observer: &impl TaskObserver) -> NextDue {
+        // No task that is paged out expires earlier.
+        let schedule = self.paging.expiry_frontier.map(|(time, _)| ScheduleTime(time));
         let tidying =
-            earliest(self.next_drop(observer), NextDue { lease: self.next_key_tidying(), ..NextDue::default() });
+            earliest(self.next_drop(observer), NextDue { lease: self.next_key_tidying(), schedule, overdue: false });
         NextDue { overdue: self.is_overdue(), ..earliest(self.tasks.next_due(), tidying) }
     }
 

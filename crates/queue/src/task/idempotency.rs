@@ -8,6 +8,7 @@ use crate::state::packed::Field;
 use crate::state::task::{Slot, Task};
 use crate::task::store::TaskStore;
 use crate::types::create::{Create, CreationKey, IdempotencyKey};
+use crate::types::id::TaskKey;
 use crate::types::idempotency::scope_digest;
 use crate::types::options::IdempotencyMode;
 use crate::types::outcome::Outcome;
@@ -35,6 +36,11 @@ impl TaskStore {
     /// Returns the binding of a queue's key, if it is valid now.
     pub(super) fn binding(&self, queue: u32, scope: &[u8; 16]) -> Option<BoundKey> {
         self.bindings.find(scope, self.clocks.lease, self.key_window(queue))
+    }
+
+    /// Returns the task of a key, whatever its window.
+    pub(crate) fn bound_task(&self, scope: &[u8; 16]) -> Option<TaskKey> {
+        self.bindings.get(scope).map(|bound| TaskKey(bound.task))
     }
 
     /// Returns whether an earlier creation decides the outcome of this one.
@@ -101,10 +107,14 @@ impl TaskStore {
 
     /// Returns the effect of an ordinary key on a creation.
     pub(super) fn find_bound(&self, queue: u32, key: &IdempotencyKey<'_>, mode: Option<IdempotencyMode>) -> Duplicate {
-        let Some(BoundKey { task, body, .. }) = self.binding(queue, &key.scope) else { return Duplicate::None };
+        let Some(BoundKey { task, body, since, .. }) = self.binding(queue, &key.scope) else { return Duplicate::None };
         let first = self.id(task);
         match (mode, self.tasks.find(task)) {
             (None, _) if body != first_half(&key.body) => Duplicate::Answer(Err(Rejection::KeyConflict { first })),
+            // Admission fetches no task, but a key without a window shows that its task is live.
+            (Some(IdempotencyMode::UntilEnded), None) if since == UNTIL_ENDED => {
+                Duplicate::Answer(Ok(Outcome::Replayed(first)))
+            }
             (Some(_), None) => Duplicate::None,
             (Some(IdempotencyMode::Replace), Some(slot)) if self.tasks.get(slot).lease().is_none() => {
                 Duplicate::Replace(slot)

@@ -18,6 +18,7 @@ use base::{LeaseTime, Millis, ScheduleTime};
 use crate::format::artifacts::encode_contents;
 use crate::state::extras::Extras;
 use crate::state::packed::Field;
+use crate::state::paging::weight;
 use crate::state::task::{Due, Lease, Slot, Stage, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
@@ -58,6 +59,7 @@ pub(crate) const CANCELLED: &str = "CANCELLED";
 impl TaskStore {
     /// Adds a new task, ready or delayed.
     pub(crate) fn enter(&mut self, task: Task, due: Option<Due>) -> Slot {
+        self.save_queue(task.queue);
         self.cache.enter(&task.payload);
         let slot = self.tasks.slab.insert(task);
         self.tasks.add_usage(slot);
@@ -120,6 +122,7 @@ impl TaskStore {
         let delayed = &mut self.tasks.queues[task.queue as usize].delayed;
         delayed.retrying += u64::from(task.attempts > 0);
         self.tasks.due.delay(delayed, task.queue, due, task.key);
+        self.enter_window(slot);
     }
 
     /// Leases the ready task that a claim selected, which begins an attempt.
@@ -165,6 +168,7 @@ impl TaskStore {
     /// Removes a task from the index of its stage, before it enters another one. Its `stage` is invalid until then.
     pub(super) fn leave_stage(&mut self, slot: Slot) {
         self.change(slot);
+        let is_stray = self.leave_window(slot);
         let task = self.tasks.slab.get(slot);
         let key = task.key;
         let queue = &mut self.tasks.queues[task.queue as usize];
@@ -176,6 +180,7 @@ impl TaskStore {
                 queue.delayed.retrying -= u64::from(task.attempts > 0);
                 self.tasks.due.end_delay(&mut queue.delayed, task.queue, *due, key);
             }
+            Stage::Ready { .. } if is_stray => self.offer(task.queue),
             Stage::Ready { .. } => self.unlink_ready(slot),
             Stage::Held => {}
             Stage::Leased(lease) => {
@@ -350,7 +355,11 @@ impl TaskStore {
             self.pass_turn(task.queue, task.key, &name);
         }
         self.cache.leave(&task.payload);
+        if !task.has_keys() {
+            self.saves.live_bytes = self.saves.live_bytes.saturating_sub(weight(&task));
+        }
         if task.saving.row || task.saving.payload {
+            self.paging.removed.insert(task.key);
             self.tasks.changed.removed.push((task.key, task.saving));
         }
         task
@@ -368,7 +377,9 @@ impl TaskStore {
         self.change(slot);
         let before = self.tasks.get(slot).extra_bytes();
         self.tasks.change_extras(slot, change);
-        self.saves.count_insertion(self.tasks.get(slot).extra_bytes().saturating_sub(before));
+        let growth = self.tasks.get(slot).extra_bytes().saturating_sub(before);
+        self.saves.count_insertion(growth);
+        self.saves.live_bytes += growth as u64;
     }
 
     /// Announces a change of a live task, for the checkpoint and for requests that wait for the task or its queue.

@@ -12,7 +12,8 @@
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
 //! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
 //! | `idempotency`, `sessions`, `retention`, `time` | what outlives a task, also across steps of the clock |
-//! | `rows`, `save`, `restore` | the checkpoint |
+//! | `rows`, `live_row`, `save`, `restore` | the checkpoint |
+//! | `paging` | tasks that are only in the checkpoint |
 
 pub(crate) mod context;
 pub(crate) mod due;
@@ -22,7 +23,9 @@ pub(crate) mod idempotency;
 pub(crate) mod keys;
 pub(crate) mod lifecycle;
 pub(crate) mod limits;
+pub(crate) mod live_row;
 pub(crate) mod paces;
+pub(crate) mod paging;
 pub(crate) mod pause;
 pub(crate) mod queues;
 pub(crate) mod quotas;

@@ -3,8 +3,11 @@
 //! tasks take turns.
 
 use crate::state::limiter::Access;
+use crate::state::queue::List;
 use crate::state::task::{Slot, Stage};
 use crate::task::store::TaskStore;
+
+const ARE_READY: &str = "a ready list links ready tasks";
 
 impl TaskStore {
     /// Appends a task to the ready list of its queue and priority. `place` must be greater than that of every ready
@@ -32,10 +35,7 @@ impl TaskStore {
                 self.take_turn(queue, priority);
             }
         } else {
-            match &mut self.tasks.slab.get_mut(tail).stage {
-                Stage::Ready { after, .. } => *after = slot,
-                _ => panic!("a ready list links ready tasks"),
-            }
+            *self.links(tail).1 = slot;
         }
     }
 
@@ -44,25 +44,13 @@ impl TaskStore {
         let task = self.tasks.get(slot);
         let queue = task.queue;
         let priority = usize::from(task.priority);
-        let Stage::Ready { before, after, .. } = task.stage else { panic!("only a ready task is in a ready list") };
+        let Stage::Ready { before, .. } = task.stage else { panic!("only a ready task is in a ready list") };
         let has_turn = before == Slot::NONE && self.tasks.queues[queue as usize].access == Access::Everyone;
         if has_turn {
             self.give_up_turn(queue, priority);
         }
-        for (neighbour, is_before) in [(before, true), (after, false)] {
-            if neighbour == Slot::NONE {
-                let list = &mut self.tasks.queues[queue as usize].lists[priority];
-                *(if is_before { &mut list.head } else { &mut list.tail }) = if is_before { after } else { before };
-            } else {
-                match &mut self.tasks.slab.get_mut(neighbour).stage {
-                    Stage::Ready { after: link, .. } if is_before => *link = after,
-                    Stage::Ready { before: link, .. } => *link = before,
-                    _ => panic!("a ready list links ready tasks"),
-                }
-            }
-        }
+        self.unlink(slot);
         let entry = &mut self.tasks.queues[queue as usize];
-        entry.lists[priority].length -= 1;
         let is_left = entry.lists[priority].length > 0;
         if entry.limiter.is_none() && entry.access == Access::Everyone {
             entry.offered -= 1;
@@ -73,6 +61,41 @@ impl TaskStore {
         if has_turn && is_left {
             self.take_turn(queue, priority);
         }
+    }
+
+    /// Removes a task from its list, and changes nothing else.
+    pub(super) fn unlink(&mut self, slot: Slot) {
+        let Stage::Ready { before, after, .. } = self.tasks.get(slot).stage else { panic!("{ARE_READY}") };
+        self.list_of(slot).length -= 1;
+        self.join(slot, before, after);
+    }
+
+    /// Inserts a ready task into its list behind `before`, and changes nothing else.
+    pub(super) fn link_after(&mut self, before: Slot, slot: Slot) {
+        let Stage::Ready { after, .. } = self.tasks.get(before).stage else { panic!("{ARE_READY}") };
+        self.list_of(slot).length += 1;
+        self.join(slot, before, slot);
+        self.join(slot, slot, after);
+    }
+
+    /// Makes two tasks neighbours in the list of the task `of`. Each can be the end of the list.
+    #[inline]
+    fn join(&mut self, of: Slot, first: Slot, second: Slot) {
+        *(if first == Slot::NONE { &mut self.list_of(of).head } else { self.links(first).1 }) = second;
+        *(if second == Slot::NONE { &mut self.list_of(of).tail } else { self.links(second).0 }) = first;
+    }
+
+    fn list_of(&mut self, slot: Slot) -> &mut List {
+        let task = self.tasks.slab.get(slot);
+        &mut self.tasks.queues[task.queue as usize].lists[usize::from(task.priority)]
+    }
+
+    /// Returns the links of a task to the one before it and to the one after it.
+    fn links(&mut self, slot: Slot) -> (&mut Slot, &mut Slot) {
+        let Stage::Ready { before, after, .. } = &mut self.tasks.slab.get_mut(slot).stage else {
+            panic!("{ARE_READY}")
+        };
+        (before, after)
     }
 
     /// Adds a list to the current round. Called before the list receives its first task.

@@ -1,35 +1,34 @@
 //! Restores the tasks of a shard from a checkpoint, and prepares a checkpoint for a new incarnation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::codec::{Malformed, Reader};
 use base::machine::ShardInfo;
-use base::rows::{Changes, RowReader, RowSource, Unreadable, Value};
+use base::rows::{Changes, Row, RowReader, RowSource, Unreadable, Value};
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime};
 
-use crate::format::history::History;
+use crate::format::backlog::{Backlog, QueueSums};
 use crate::format::record::{self, RecordPlace};
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::{
-    DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SESSIONS, SHARD, SLICES, TABLES, TENANTS, USAGE,
+    COMPLETED, DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SESSIONS, SHARD, SLICES, TABLES, TENANTS, USAGE,
 };
 use crate::state::bindings::Binding;
-use crate::state::dirty::{DirtyMark, SaveState};
+use crate::state::dirty::DirtyMark;
 use crate::state::ended::{Redrivable, Slice};
-use crate::state::extras::Extras;
 use crate::state::limiter::{QueueLimiter, TenantLimiter};
 use crate::state::live::LiveTasks;
-use crate::state::packed::Field;
 use crate::state::pause::Pause;
 use crate::state::queue::{QUEUES_MAX, QueueName};
-use crate::state::task::{Due, Lease, LeaseDetails, Slot, Stage, Task};
-use crate::task::rows::HELD;
+use crate::state::task::{Slot, Stage};
+use crate::task::live_row::LiveRow;
+use crate::task::paging::start::Admit;
 use crate::task::store::TaskStore;
 use crate::types::id::TaskKey;
 use crate::types::queue_policy::Quota;
 use crate::types::stats::Totals;
-use crate::types::task::{PRIORITIES, Payload};
+use crate::types::task::PRIORITIES;
 use crate::types::task_state::State;
 
 /// Restores the tasks from the rows of a checkpoint.
@@ -50,6 +49,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.records_instances = row.records_instances;
         store.is_conserving = row.is_conserving;
         store.sessions.forgotten = row.forgotten_sessions;
+        store.paging_head = row.paging_head;
         store.ids.epochs.clear();
         Ok(())
     })?;
@@ -62,7 +62,12 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         Some((0, _)) => {}
         Some((first, _)) => return Err(Unreadable(format!("table epochs begins with row {first}, not with row 0"))),
     }
-    restore_live(&mut store, live_tasks, rows)?;
+    let Sums { backlogs, dead } = restore_queues(&mut store, rows)?;
+    restore_live(&mut store, backlogs, rows)?;
+    if store.tasks.len() as u64 != live_tasks {
+        let found = store.tasks.len();
+        return Err(Unreadable(format!("table live holds {found} tasks and should hold {live_tasks}")));
+    }
     // The rows come in the order of their tasks, which is the order in which the keys were bound.
     rows.for_each(KEYS, &mut |_, key, row| {
         let mut row = row.reader();
@@ -82,13 +87,19 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
             closes: ScheduleTime(row.number()?),
             last_keyed: row.maybe_number()?.map(LeaseTime),
             drops: row.added_number()?.map(ScheduleTime),
-            redrivable: Vec::new(),
         });
         Ok(())
     })?;
-    rows.for_each(USAGE, &mut |slice, key, row| store.ended.ledger.restore(slice, key as u64, &mut row.reader()))?;
-    restore_redrivable(&mut store, rows)?;
+    restore_ended(&mut store, &dead, rows)?;
     Ok(store)
+}
+
+/// The sums in the rows of all queues.
+#[derive(Default)]
+struct Sums {
+    backlogs: BTreeMap<u32, Backlog>,
+    /// Queue, slice, and number of dead letters.
+    dead: Vec<(u32, u32, u64)>,
 }
 
 /// Lists the changes for a new incarnation of the cluster, whose first entry is `first`. New tasks get ids with the new
@@ -129,31 +140,39 @@ pub(crate) fn renew(
     })
 }
 
-/// Restores the locations of the ended tasks that can be redriven.
-fn restore_redrivable(store: &mut TaskStore, rows: &mut dyn RowSource) -> Result<(), Unreadable> {
-    // The tasks of a deleted queue share its name too.
-    let mut deleted: BTreeSet<Arc<QueueName>> = BTreeSet::new();
-    for table in [FAILED, DEAD] {
-        rows.for_each(table, &mut |slice, key, row| {
-            let key = key as u64;
-            let view = record::decode(row.0, store.id(key))?;
-            let bytes = record::stored_bytes(&view);
-            store.ended.ledger.add(&view.tenant, RecordPlace { table, slice }, key, bytes);
-            let number = store.queue_id(&view.tenant, &view.command);
-            let queue = number.map(|number| store.tasks.queue(number).name.clone()).unwrap_or_else(|| {
-                let name = Arc::new(QueueName { tenant: view.tenant, command: view.command });
-                deleted.insert(name.clone());
-                deleted.get(&name).cloned().unwrap_or(name)
-            });
-            let home = store.ended.slices.iter_mut().find(|known| known.number == slice && known.table == table);
-            home.ok_or(Malformed)?.redrivable.push(key);
-            let ended_at = view.ended_at.ok_or(Malformed)?;
-            store.ended.redrivable.insert(key, Redrivable { slice, table, ended_at, bytes, queue });
-            if table == DEAD {
-                store.tasks.restore_dead(number.ok_or(Malformed)?);
-            }
-            Ok(())
-        })?;
+/// Restores the sums of ended tasks. Unless they can be paged out, it counts those that can be redriven.
+fn restore_ended(store: &mut TaskStore, dead: &[(u32, u32, u64)], rows: &mut dyn RowSource) -> Result<(), Unreadable> {
+    let tables: BTreeMap<u32, _> = store.ended.slices.iter().map(|slice| (slice.number, slice.table)).collect();
+    rows.for_each(USAGE, &mut |slice, key, row| {
+        let place = RecordPlace { table: tables.get(&slice).copied().unwrap_or(COMPLETED), slice };
+        store.ended.ledger.restore(place, key as u64, &mut row.reader())
+    })?;
+    if store.paging_head.is_some_and(|head| store.ended.count() > u64::from(head)) && rows.lookup().is_some() {
+        dead.iter().for_each(|(queue, slice, count)| store.count_dead(*queue, *slice, *count));
+    } else {
+        for (slice, _) in tables.iter().filter(|(_, table)| **table != COMPLETED) {
+            store.ended.ledger.drop_slice(*slice);
+        }
+        // The tasks of a queue share its name.
+        let mut names: BTreeSet<Arc<QueueName>> = BTreeSet::new();
+        for table in [FAILED, DEAD] {
+            rows.for_each(table, &mut |slice, key, row| {
+                let (key, place) = (key as u64, RecordPlace { table, slice });
+                tables.get(&slice).filter(|known| **known == table).ok_or(Malformed)?;
+                let ended = Redrivable::of(record::decode(row.0, store.id(key))?, place)?;
+                names.insert(ended.queue.clone());
+                let queue = names.get(&ended.queue).cloned().expect("it was inserted");
+                store.ended.ledger.add(&queue.tenant, place, key, ended.bytes);
+                if table == DEAD {
+                    store.count_dead(store.queue_id(&queue.tenant, &queue.command).ok_or(Malformed)?, slice, 1);
+                }
+                store.ended.redrivable.insert(key, Redrivable { queue, ..ended });
+                Ok(())
+            })?;
+        }
+    }
+    if store.paging_head.is_some() {
+        store.ended.ledger.save_all();
     }
     Ok(())
 }
@@ -168,8 +187,8 @@ fn rounds(bytes: Option<&[u8]>) -> Result<[u64; PRIORITIES], Malformed> {
     Ok(rounds)
 }
 
-/// Restores the queues, the turns of the tenants and the live tasks, whose number must be `live_tasks`.
-fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource) -> Result<(), Unreadable> {
+/// Restores the tenants with their turns, and the queues.
+fn restore_queues(store: &mut TaskStore, rows: &mut dyn RowSource) -> Result<Sums, Unreadable> {
     // Tenants first, because those without queues have numbers too.
     rows.for_each(TENANTS, &mut |_, _, row| {
         let mut row = row.reader();
@@ -185,46 +204,79 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
         store.keep_storage_quota(owner, row.added_number()?);
         Ok(())
     })?;
-    rows.for_each(QUEUES, &mut |_, key, row| restore_queue(store, key, &mut row.reader()))?;
-    let mut ready: Vec<Slot> = Vec::new();
-    rows.for_each(LIVE, &mut |slice, key, row| {
-        // Without slices, the row keys of tasks are unique.
-        if slice != 0 {
-            return Err(Malformed);
-        }
-        let (task, has_turn) = restore_task(store, key as u64, &mut row.reader())?;
-        let slot = match &task.stage {
-            Stage::Ready { .. } => {
-                let slot = store.tasks.slab.insert(task);
-                ready.push(slot);
-                slot
-            }
-            Stage::Held => store.tasks.slab.insert(task),
-            Stage::Delayed(due) => {
-                let queue = &mut store.tasks.queues[task.queue as usize];
-                queue.delayed.retrying += u64::from(task.attempts > 0);
-                store.tasks.due.delay(&mut queue.delayed, task.queue, *due, task.key);
-                store.tasks.slab.insert(task)
-            }
-            Stage::Leased(lease) => {
-                store.tasks.due.lease(lease.deadline, task.key);
-                store.tasks.queues[task.queue as usize].holders.add(lease, task.updated_at);
-                store.tasks.slab.insert(task)
-            }
-        };
-        store.tasks.add_usage(slot);
-        if store.tasks.get(slot).lease().is_none() {
-            store.watch_expiry(slot);
-        }
-        if store.tasks.get(slot).has_keys() {
-            store.restore_keys(slot, has_turn);
-        }
+    let mut sums = Sums::default();
+    rows.for_each(QUEUES, &mut |_, key, row| {
+        let QueueSums { backlog, dead } = restore_queue(store, key, &mut row.reader())?;
+        sums.backlogs.extend(backlog.map(|backlog| (key as u32, backlog)));
+        sums.dead.extend(dead.into_iter().map(|(slice, count)| (key as u32, slice, count)));
         Ok(())
     })?;
-    if store.tasks.len() as u64 != live_tasks {
-        let found = store.tasks.len();
-        return Err(Unreadable(format!("table live holds {found} tasks and should hold {live_tasks}")));
+    Ok(sums)
+}
+
+/// The restored tasks that enter their indexes in another order than that of their rows.
+#[derive(Default)]
+struct Unsorted {
+    ready: Vec<Slot>,
+    /// Each with whether it has the turn of its ordering key.
+    keyed: Vec<(Slot, bool)>,
+}
+
+impl Unsorted {
+    /// Restores a live task, unless it is restored already. Returns whether it did.
+    fn restore(&mut self, store: &mut TaskStore, key: u64, row: Row<'_>, admit: Admit) -> Result<bool, Malformed> {
+        if store.tasks.find(key).is_some() {
+            return Ok(false);
+        }
+        let LiveRow { tenant, command, mut task, has_turn } = LiveRow::read(key, row)?;
+        if admit == Admit::WithKeys && !task.has_keys() {
+            return Ok(false);
+        }
+        task.queue = store.queue_id(tenant, command).ok_or(Malformed)?;
+        let slot = store.tasks.slab.insert(task);
+        let task = store.tasks.slab.get(slot);
+        let queue = &mut store.tasks.queues[task.queue as usize];
+        match &task.stage {
+            Stage::Ready { .. } => self.ready.push(slot),
+            Stage::Held => {}
+            Stage::Delayed(due) => {
+                queue.delayed.retrying += u64::from(task.attempts > 0);
+                store.tasks.due.delay(&mut queue.delayed, task.queue, *due, key);
+            }
+            Stage::Leased(lease) => {
+                store.tasks.due.lease(lease.deadline, key);
+                queue.holders.add(lease, task.updated_at);
+            }
+        }
+        self.keyed.extend(task.has_keys().then_some((slot, has_turn)));
+        if task.lease().is_none() {
+            store.watch_expiry(slot);
+        }
+        store.tasks.add_usage(slot);
+        Ok(true)
     }
+}
+
+/// Restores the live tasks. If the source has a lookup, `backlogs` stay in the checkpoint.
+fn restore_live(
+    store: &mut TaskStore,
+    mut backlogs: BTreeMap<u32, Backlog>,
+    rows: &mut dyn RowSource,
+) -> Result<(), Unreadable> {
+    let mut unsorted = Unsorted::default();
+    if let Some(lookup) = rows.lookup().filter(|_| !backlogs.is_empty()) {
+        store
+            .restore_residents(lookup, &backlogs, |store, key, row, admit| unsorted.restore(store, key, row, admit))?;
+    } else {
+        backlogs.clear();
+        rows.for_each(LIVE, &mut |slice, key, row| {
+            // Without slices, the row keys of tasks are unique.
+            (slice == 0 && unsorted.restore(store, key as u64, row, Admit::Any)?).then_some(()).ok_or(Malformed)
+        })?;
+    }
+    let Unsorted { mut ready, mut keyed } = unsorted;
+    keyed.sort_unstable_by_key(|(slot, _)| store.tasks.get(*slot).key);
+    keyed.into_iter().for_each(|(slot, has_turn)| store.restore_keys(slot, has_turn));
     let queues: Vec<u32> = store.tasks.queues.numbered_from(0).map(|(number, _)| number).collect();
     // Who finds the tasks of a queue depends on its leases.
     for &queue in &queues {
@@ -248,10 +300,10 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
     }
     store.tasks.opened.clear();
     store.tasks.moved.clear();
-    Ok(())
+    backlogs.iter().try_for_each(|(queue, backlog)| store.restore_backlog(*queue, backlog))
 }
 
-fn restore_queue(store: &mut TaskStore, key: i64, row: &mut RowReader<'_>) -> Result<(), Malformed> {
+fn restore_queue(store: &mut TaskStore, key: i64, row: &mut RowReader<'_>) -> Result<QueueSums, Malformed> {
     let (tenant, command) = (row.text()?, row.text()?);
     let queue = u32::try_from(key).ok().filter(|queue| (*queue as usize) < QUEUES_MAX).ok_or(Malformed)?;
     if store.tasks.queues.get(queue).is_some() || store.queue_id(tenant, command).is_some() {
@@ -281,82 +333,13 @@ fn restore_queue(store: &mut TaskStore, key: i64, row: &mut RowReader<'_>) -> Re
     }
     store.tasks.policies += usize::from(limiter.is_some());
     store.tasks.queues[queue as usize].limiter = limiter;
-    if !row.is_empty() {
-        store.restore_paces(queue, row.maybe_bytes()?.ok_or(Malformed)?)?;
+    if !row.is_empty()
+        && let Some(paces) = row.maybe_bytes()?
+    {
+        store.restore_paces(queue, paces)?;
     }
     store.tasks.tenants[owner as usize].mark = DirtyMark::Clean;
     store.tasks.changed.queues.clear();
     store.tasks.changed.tenants.clear();
-    Ok(())
-}
-
-/// Reads a live task, and whether it has the turn of its ordering key.
-fn restore_task(store: &mut TaskStore, key: u64, row: &mut RowReader<'_>) -> Result<(Task, bool), Malformed> {
-    let (tenant, command) = (row.text()?, row.text()?);
-    let queue = store.queue_id(tenant, command).ok_or(Malformed)?;
-    let state = State::from_name(row.text()?).ok_or(Malformed)?;
-    let priority: u8 = row.narrow()?;
-    let attempts = row.narrow()?;
-    let max_attempts = row.narrow()?;
-    let created_at = ScheduleTime(row.number()?);
-    let updated_at = ScheduleTime(row.number()?);
-    let place = row.maybe_number()?;
-    let due = match (row.maybe_number()?, row.maybe_number()?) {
-        (Some(lease), None) => Some(Due::Lease(LeaseTime(lease))),
-        (None, Some(schedule)) => Some(Due::Schedule(ScheduleTime(schedule))),
-        (None, None) => None,
-        (Some(_), Some(_)) => return Err(Malformed),
-    };
-    let worker: Arc<str> = row.text()?.into();
-    let index = row.maybe_number()?;
-    let suffix = row.maybe_array()?;
-    let until = row.maybe_number()?;
-    let mut stage = match (state, place, due) {
-        (State::Ready, Some(HELD), None) => Stage::Held,
-        (State::Ready, Some(place), None) => Stage::Ready { place, before: Slot::NONE, after: Slot::NONE },
-        (State::Delayed, None, Some(due)) => Stage::Delayed(due),
-        (State::Leased, None, Some(Due::Lease(deadline))) => Stage::Leased(Box::new(Lease {
-            worker,
-            index: Index(index.ok_or(Malformed)?),
-            suffix: suffix.ok_or(Malformed)?,
-            deadline,
-            until: ScheduleTime(until.ok_or(Malformed)?),
-            since: None,
-            details: None,
-        })),
-        _ => return Err(Malformed),
-    };
-    let cancel_requested = row.number()? != 0;
-    let cancel_reason = row.text()?;
-    let texts = [(Field::LastError, row.text()?), (Field::Webhook, row.text()?), (Field::IdempotencyKey, row.text()?)];
-    let payload = Payload::Stored(row.narrow()?);
-    let history = History::read(row.maybe_bytes()?.unwrap_or_default(), (TaskKey(key).index(), created_at))?;
-    let mut extras = Extras::new(&texts, record::options(row)?.map(Arc::unwrap_or_clone), history);
-    if !cancel_reason.is_empty() {
-        extras.change_reports(|reports| reports.cancel_reason = cancel_reason.into());
-    }
-    let instance = row.added_text()?.into();
-    let details = LeaseDetails { instance, latest: row.added_number()?.map(LeaseTime) }.stored();
-    if let Stage::Leased(lease) = &mut stage {
-        lease.details = details;
-    }
-    let has_turn = row.added_number()?.is_some();
-    if usize::from(priority) >= PRIORITIES || !row.is_empty() {
-        return Err(Malformed);
-    }
-    let task = Task {
-        key,
-        created_at,
-        updated_at,
-        payload,
-        stage,
-        extras: extras.stored(),
-        queue,
-        attempts,
-        max_attempts,
-        priority,
-        cancel_requested,
-        saving: SaveState { row: true, payload: true, ..SaveState::default() },
-    };
-    Ok((task, has_turn))
+    QueueSums::read(row)
 }

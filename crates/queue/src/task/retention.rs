@@ -3,7 +3,7 @@
 //! A slice is a table of the checkpoint. It contains the tasks that ended in the same way within a period of one
 //! sixteenth of their retention time. The whole table is dropped when the retention time of its last task is over, so
 //! deletion has no cost per task. Memory contains the slices, and the locations of tasks that can be redriven (dead,
-//! failed, cancelled).
+//! failed, cancelled) unless these are paged out.
 //!
 //! Ended tasks stay in memory until the checkpoint contains them.
 
@@ -48,9 +48,6 @@ impl TaskStore {
         let table = table_of(view.state);
         let keyed = !view.idempotency_key.is_empty();
         let now = self.clocks;
-        if table == DEAD {
-            self.change_queue(task.queue).dead += 1;
-        }
         let own = self.queue_policy(task.queue);
         let slice = match own.and_then(|own| own.kept_for(view.state)) {
             Some(kept) => self.own_slice(table, kept),
@@ -67,19 +64,21 @@ impl TaskStore {
         let bytes = stored_bytes(view);
         self.ended.ledger.add(&view.tenant, RecordPlace { table, slice: slice.number }, task.key, bytes);
         if table != COMPLETED {
-            slice.redrivable.push(task.key);
             let queue = self.tasks.queue(task.queue).name.clone();
             let place = Redrivable { slice: slice.number, table, ended_at: self.entry.index, bytes, queue };
             self.ended.redrivable.insert(task.key, place);
+        }
+        let slice = slice.number;
+        if table == DEAD {
+            self.change_queue(task.queue);
+            self.count_dead(task.queue, slice, 1);
         }
         self.saves.ended.push(task.key);
         let record = Record::new(view, task.saving.payload, &mut self.ended.buffer);
         self.ended.recent_bytes += record.size();
         self.saves.count_insertion(record.row().0.len() + contents.as_deref().map_or(0, <[u8]>::len));
-        self.ended
-            .recent
-            .insert(task.key, UnsavedRecord { record, slice: slice.number, table, is_saved: false, contents });
-        slice.number
+        self.ended.recent.insert(task.key, UnsavedRecord { record, slice, table, is_saved: false, contents });
+        slice
     }
 
     /// Replaces the record of an ended task.
@@ -144,14 +143,19 @@ impl TaskStore {
     fn add_slice(&mut self, table: TableId, closes: ScheduleTime, drops: Option<ScheduleTime>) -> usize {
         let number = self.ended.next_slice;
         self.ended.next_slice += 1;
-        self.ended.slices.push(Slice { number, table, closes, drops, last_keyed: None, redrivable: Vec::new() });
+        self.ended.slices.push(Slice { number, table, closes, drops, last_keyed: None });
         self.saves.slices = true;
         self.ended.slices.len() - 1
     }
 
     /// Removes an ended task that was redriven.
     pub(crate) fn forget_ended(&mut self, key: u64, place: &Redrivable) {
-        self.forget_place(key);
+        self.ended.redrivable.remove(&key);
+        self.paging.removed.insert(key);
+        if place.table == DEAD {
+            let queue = self.queue_id(&place.queue.tenant, &place.queue.command);
+            self.discount_dead(queue.expect("a queue with dead letters exists"), place.slice, 1);
+        }
         self.ended.ledger.remove(&place.queue.tenant, place.slice, place.bytes);
         self.remove_record(key, place.table, &[place.slice]);
     }
@@ -162,12 +166,16 @@ impl TaskStore {
         self.remove_record(key, COMPLETED, slices);
     }
 
-    /// Removes an ended task from those that can be redriven, and from the count of dead letters.
-    fn forget_place(&mut self, key: u64) {
-        if let Some(place) = self.ended.redrivable.remove(&key).filter(|place| place.table == DEAD) {
-            let queue = self.queue_id(&place.queue.tenant, &place.queue.command);
-            self.change_queue(queue.expect("a queue with dead letters exists")).dead -= 1;
-        }
+    /// Adds dead letters of a slice to the counts of their queue, whose change is announced.
+    pub(super) fn count_dead(&mut self, queue: u32, slice: u32, count: u64) {
+        self.tasks.queues[queue as usize].counters.dead += count;
+        *self.ended.dead.entry((queue, slice)).or_default() += count;
+    }
+
+    fn discount_dead(&mut self, queue: u32, slice: u32, count: u64) {
+        self.change_queue(queue).dead -= count;
+        let left = self.ended.dead.remove(&(queue, slice)).expect("each dead letter is counted") - count;
+        self.ended.dead.extend((left > 0).then_some(((queue, slice), left)));
     }
 
     /// Removes the record of an ended task from memory and from the checkpoint, where it is in one of these slices.
@@ -214,10 +222,11 @@ impl TaskStore {
         self.ended.slices = kept;
         let dropped: Vec<Slice> = dropped;
         for slice in dropped {
-            for key in slice.redrivable {
-                // A task that was redriven and ended again is in another slice.
-                if self.ended.redrivable.get(&key).is_some_and(|place| place.slice == slice.number) {
-                    self.forget_place(key);
+            if slice.table != COMPLETED {
+                self.ended.redrivable.retain(|_, place| place.slice != slice.number);
+                let dead = self.ended.dead.iter().filter(|((_, number), _)| *number == slice.number);
+                for (queue, count) in dead.map(|((queue, _), count)| (*queue, *count)).collect::<Vec<_>>() {
+                    self.discount_dead(queue, slice.number, count);
                 }
             }
             self.ended.ledger.drop_slice(slice.number);

@@ -3,22 +3,18 @@
 use base::codec::Write;
 use base::rows::{Changes, RowWriter, Value};
 
-use crate::format::record;
 use crate::format::tables::{LIVE, PAYLOADS, QUEUES, TENANTS};
 use crate::state::dirty::{DirtyMark, SaveState};
 use crate::state::lanes;
 use crate::state::limiter::{QueueLimiter, TenantLimiter};
 use crate::state::packed::Field;
+use crate::state::paging::weight;
 use crate::state::pause::Pause;
 use crate::state::queue::Counters;
 use crate::state::saves::FrozenRows;
-use crate::state::task::{Due, Slot, Stage, Task};
+use crate::state::task::Slot;
 use crate::task::store::TaskStore;
 use crate::types::task::Payload;
-
-/// The place of all held tasks in their rows. It is greater than those in the ready lists, so `listing` returns held
-/// tasks last.
-pub(super) const HELD: u64 = 1 << 57;
 
 impl TaskStore {
     /// Announces a change of a queue and returns its counters.
@@ -77,6 +73,8 @@ impl TaskStore {
     /// first.
     #[inline(never)]
     fn mark(&mut self, slot: Slot) {
+        // The row of its queue can have sums of its tasks.
+        self.save_queue(self.tasks.get(slot).queue);
         if self.tasks.get(slot).saving.mark != DirtyMark::Clean {
             let mut frozen = self.saves.frozen.take().expect("a frozen task belongs to a save");
             self.put_live(slot, &mut frozen);
@@ -88,6 +86,7 @@ impl TaskStore {
         if task.saving.row || task.has(Field::IdempotencyKey) {
             self.saves.count_update();
         }
+        self.saves.live_bytes += if task.has_keys() { 0 } else { weight(task) };
         self.tasks.changed.tasks.push(task.key);
     }
 
@@ -162,53 +161,7 @@ impl TaskStore {
         let saving = &mut self.tasks.slab.get_mut(slot).saving;
         saving.row = true;
         saving.payload = true;
-    }
-
-    fn live_row(&self, task: &Task, row: &mut RowWriter<'_>) {
-        let queue = &self.tasks.queues[task.queue as usize];
-        row.text(&queue.tenant);
-        row.text(&queue.command);
-        row.text(task.state().name());
-        row.number(u64::from(task.priority));
-        row.number(u64::from(task.attempts));
-        row.number(u64::from(task.max_attempts));
-        row.number(task.created_at.0);
-        row.number(task.updated_at.0);
-        let (place, due) = match &task.stage {
-            Stage::Ready { place, .. } => (Some(*place), None),
-            Stage::Delayed(due) => (None, Some(*due)),
-            Stage::Held => (Some(HELD), None),
-            Stage::Leased(lease) => (None, Some(Due::Lease(lease.deadline))),
-        };
-        row.maybe_number(place);
-        let (lease, schedule) = match due {
-            None => (None, None),
-            Some(Due::Lease(time)) => (Some(time.0), None),
-            Some(Due::Schedule(time)) => (None, Some(time.0)),
-        };
-        row.maybe_number(lease);
-        row.maybe_number(schedule);
-        match task.lease() {
-            None => (0..4).for_each(|_| row.value(Value::Null)),
-            Some(lease) => {
-                row.text(&lease.worker);
-                row.number(lease.index.0);
-                row.value(Value::Blob(&lease.suffix));
-                row.number(lease.until.0);
-            }
-        }
-        row.number(u64::from(task.cancel_requested));
-        row.maybe_text(task.reports().map_or("", |reports| &reports.cancel_reason));
-        for field in [Field::LastError, Field::Webhook, Field::IdempotencyKey] {
-            row.maybe_text(task.text(field).unwrap_or_default());
-        }
-        row.number(task.payload.len() as u64);
-        row.maybe_blob(task.history());
-        record::put_options(task.options().as_deref(), row);
-        let details = task.lease().and_then(|lease| lease.details.as_ref());
-        row.added_text(details.map_or("", |details| &details.instance));
-        row.added_number(details.and_then(|details| details.latest).map(|time| time.0));
-        row.added_number(self.has_turn(task).then_some(1));
+        saving.save = self.saves.number;
     }
 
     fn put_queue(&self, queue: u32, changes: &mut Changes) {
@@ -234,6 +187,9 @@ impl TaskStore {
             QueueLimiter::put(entry.limiter.as_deref(), row);
             let paces = entry.keyed.as_ref().map(|keyed| lanes::encode(&keyed.paces)).unwrap_or_default();
             row.added(if paces.is_empty() { Value::Null } else { Value::Blob(&paces) });
+            if let Some(head) = self.paging_head {
+                self.sums(queue, head).put(row);
+            }
         });
     }
 

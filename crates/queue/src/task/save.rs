@@ -61,7 +61,9 @@ impl TaskStore {
     /// Returns whether the changes since the last freeze need more than 1/`part` of the room for a save.
     fn has_unsaved_share(&self, part: u64) -> bool {
         let memory = self.ended.recent_bytes + self.ended.recent.len() * UNSAVED_BYTES;
-        self.saves.disk_bytes > self.save_max.disk / part || memory as u64 > self.save_max.memory / part
+        let is_paging = self.tasks.paged.tasks > 0 || self.is_crowded();
+        let memory = memory as u64 + if is_paging { self.saves.live_bytes } else { 0 };
+        self.saves.disk_bytes > self.save_max.disk / part || memory > self.save_max.memory / part
     }
 
     /// Begins a save. `save_features` adds the rows of the features, and their columns of the shard's row.
@@ -92,6 +94,9 @@ impl TaskStore {
         self.ended.recent.reserve(self.ended.saving.len().min(2 * EARLY_SAVE_ENDED_MIN));
         self.ended.recent_bytes = 0;
         self.saves.disk_bytes = 0;
+        self.saves.live_bytes = 0;
+        self.saves.number = self.saves.number.wrapping_add(1);
+        self.paging.on_freeze();
         self.saves.outdating = std::mem::take(&mut self.saves.outdated);
         self.delete_queue_rows(frozen.queues.as_slice(), &mut frozen.ready);
         self.delete_tenant_rows(frozen.tenants.as_slice(), &mut frozen.ready);
@@ -199,6 +204,7 @@ impl TaskStore {
     pub(crate) fn end_save(&mut self) -> impl Send + use<> {
         let frozen = self.saves.frozen.take().expect("a save is in progress");
         self.saves.dropping.clear();
+        self.paging.on_saved();
         let evicted = self.evict_payloads(&frozen.payloads);
         let outdated = std::mem::take(&mut self.saves.outdating);
         (std::mem::take(&mut self.ended.saving), outdated, evicted, frozen)
@@ -241,6 +247,7 @@ impl TaskStore {
             keeps_callbacks: false,
             is_conserving: self.is_conserving,
             forgotten_sessions: self.sessions.forgotten,
+            paging_head: self.paging_head,
         }
     }
 

@@ -13,6 +13,7 @@ use crate::state::ended::EndedTasks;
 use crate::state::ids::TaskIds;
 use crate::state::live::LiveTasks;
 use crate::state::packed::Field;
+use crate::state::paging::Paging;
 use crate::state::payloads::PayloadCache;
 use crate::state::saves::PendingRows;
 use crate::state::sessions::Sessions;
@@ -45,6 +46,8 @@ pub(crate) struct TaskStore {
     pub(super) records_instances: bool,
     /// See [`crate::Op::Conserve`].
     pub(super) is_conserving: bool,
+    /// See [`crate::Op::AllowPaging`].
+    pub(super) paging_head: Option<u32>,
     /// Maximum number of delays and leases that end at the start of an entry.
     pub(super) due_per_entry: usize,
 
@@ -61,6 +64,7 @@ pub(crate) struct TaskStore {
     /// What the changes for one save may need.
     pub(super) save_max: Footprint,
     pub(super) cache: PayloadCache,
+    pub(super) paging: Paging,
     /// The recently changed tasks, by key.
     pub(super) changes: RecentChanges,
     /// The recently changed queues, by number. The release of held tasks relies on every change being here.
@@ -91,6 +95,7 @@ impl TaskStore {
             first_session_task: None,
             records_instances: false,
             is_conserving: false,
+            paging_head: None,
             due_per_entry: DUE_PER_ENTRY,
             entry: EntryInfo { term: Term(0), index: Index(0), stamps: Stamps::default(), seed: [0; 16] },
             originator: Originator::SYSTEM,
@@ -100,6 +105,7 @@ impl TaskStore {
             saves: PendingRows::default(),
             save_max: Footprint { memory: u64::MAX, disk: u64::MAX },
             cache: PayloadCache::default(),
+            paging: Paging { bytes_max: u64::MAX, ..Paging::default() },
             changes: RecentChanges::default(),
             queue_changes: RecentChanges::default(),
         }
@@ -116,6 +122,10 @@ impl TaskStore {
 
     pub(crate) fn limit_payload_memory(&mut self, bytes_max: u64) {
         self.cache.bytes_max = bytes_max;
+    }
+
+    pub(crate) fn limit_resident(&mut self, bytes_max: u64) {
+        self.paging.bytes_max = bytes_max;
     }
 
     pub(crate) fn limit_saves(&mut self, save_max: Footprint) {

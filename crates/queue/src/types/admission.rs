@@ -171,7 +171,11 @@ pub struct ShardUsage {
     pub occupants: Vec<(Occupant, Footprint)>,
     /// The number of live tasks.
     pub live_tasks: u64,
-    /// The number of those that have an error, and so have taken their reserved memory.
+    /// The number of those that this replica has only in its checkpoint.
+    pub paged_tasks: u64,
+    /// Whether it is time for [`crate::Op::AllowPaging`].
+    pub wants_paging: bool,
+    /// The number of tasks in memory that have an error, and so have taken their reserved memory.
     pub retried_tasks: u64,
     /// The number of tasks that wait in batches.
     pub waiting_tasks: u64,
@@ -188,7 +192,7 @@ impl ShardUsage {
     pub fn reserve(&self) -> Footprint {
         let (tasks, to_start) = (self.live_tasks + self.waiting_tasks, self.waiting_tasks * 2 * TASK_BYTES);
         Footprint {
-            memory: (tasks - self.retried_tasks) * RESERVED_MEMORY_BYTES + to_start,
+            memory: (tasks - self.paged_tasks - self.retried_tasks) * RESERVED_MEMORY_BYTES + to_start,
             disk: tasks * RESERVED_DISK_BYTES + to_start + self.unstarted_bytes * START_COPIES,
         }
     }

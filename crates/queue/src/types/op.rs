@@ -179,6 +179,12 @@ pub enum Op<'a> {
     /// Begins or ends a time in which tasks stay within their [reserve](crate::admission). A task that returns to its
     /// queue then keeps the beginning of its error and no progress, and its history only counts the attempt's entries.
     Conserve(bool),
+    /// From now on, replicas may leave waiting and ended tasks in their checkpoints, which get the sums for that. Only
+    /// the first such operation has an effect.
+    AllowPaging {
+        /// See [`crate::PAGING_HEAD`].
+        head: u32,
+    },
     /// Delays the deletion of what has ended, because the schedule clock is about to make a step of this length that no
     /// other node confirms.
     PostponeDeletion(Millis),
@@ -477,6 +483,7 @@ impl Originator {
             | Op::Outbox(_)
             | Op::Configure(_)
             | Op::Conserve(_)
+            | Op::AllowPaging { .. }
             | Op::ForgetSessions { .. }
             | Op::PostponeDeletion(_) => Actor::System,
         };

@@ -1,0 +1,107 @@
+//! What a replica knows about the tasks that it has left in its checkpoint. None of it is replicated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::ScheduleTime;
+use base::map::IdMap;
+
+use crate::state::task::Task;
+use crate::state::window::{Position, Sequence};
+
+/// Estimates of the memory of a live task without its texts, and of the location of an ended one, in bytes.
+pub(crate) const RESIDENT_BYTES: u64 = 256;
+pub(crate) const REDRIVABLE_BYTES: u64 = 90;
+
+/// Returns the memory of a live task, in bytes. Payloads have a limit of their own.
+pub(crate) fn weight(task: &Task) -> u64 {
+    RESIDENT_BYTES + task.extra_bytes() as u64
+}
+
+/// The tasks among which an operation looks for a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Scope {
+    Live,
+    /// Also those that can be redriven.
+    Ended,
+}
+
+#[derive(Default)]
+pub(crate) struct Paging {
+    /// The memory for tasks that could be paged out, in bytes.
+    pub(crate) bytes_max: u64,
+    /// Includes all queues that have a window.
+    pub(crate) queues: BTreeSet<u32>,
+    /// All tasks that expire up to this position are in memory. `None`: all that expire.
+    pub(crate) expiry_frontier: Option<Position>,
+    pub(crate) removed: Removed,
+
+    /// The tasks that the waiting entry and the waiting queries name.
+    pub(crate) named: BTreeMap<u64, Scope>,
+    /// The keys that fetches have looked for, for as long as they are named.
+    pub(crate) searched: BTreeMap<u64, Scope>,
+    /// The sequences whose heads must grow to their targets.
+    pub(crate) short: BTreeSet<Sequence>,
+    pub(crate) wants_expiries: bool,
+    /// The schedule clock of the entry that waits.
+    pub(crate) horizon: Option<ScheduleTime>,
+    pub(crate) is_fetching: bool,
+
+    pub(crate) sweep: Option<Sweep>,
+    /// The memory of the tasks that the last sweep had to keep even if they were saved, in bytes.
+    pub(crate) kept_bytes: u64,
+    /// Whether a save has ended since that sweep began, and how much was fetched since, in bytes.
+    pub(crate) has_saved: bool,
+    pub(crate) fetched_bytes: u64,
+}
+
+/// A pass over all tasks in memory, which evicts those that can leave.
+#[derive(Default)]
+pub(crate) struct Sweep {
+    /// The next slot of a live task, and the next key of an ended one.
+    pub(crate) slot: u32,
+    pub(crate) key: u64,
+    /// The sequences whose heads it has shortened.
+    pub(crate) trimmed: BTreeSet<Sequence>,
+    pub(crate) kept_bytes: u64,
+}
+
+/// The keys of tasks that have ended or were deleted, while a fetch can still find their former rows.
+#[derive(Default)]
+pub(crate) struct Removed {
+    recent: IdMap<()>,
+    saving: IdMap<()>,
+    /// Saved after the fetch in progress was created.
+    saved: Vec<IdMap<()>>,
+}
+
+impl Removed {
+    pub(crate) fn insert(&mut self, key: u64) {
+        self.recent.insert(key, ());
+    }
+
+    pub(crate) fn contains(&self, key: u64) -> bool {
+        [&self.recent, &self.saving].into_iter().chain(&self.saved).any(|keys| keys.contains_key(&key))
+    }
+}
+
+impl Paging {
+    pub(crate) fn on_freeze(&mut self) {
+        self.removed.saving = std::mem::take(&mut self.removed.recent);
+    }
+
+    pub(crate) fn on_saved(&mut self) {
+        let keys = std::mem::take(&mut self.removed.saving);
+        if self.is_fetching {
+            self.removed.saved.push(keys);
+        }
+        self.has_saved = true;
+    }
+
+    /// Ends a fetch. What still waits then names its needs again.
+    pub(crate) fn on_fetched(&mut self) {
+        self.is_fetching = false;
+        self.wants_expiries = false;
+        self.named.clear();
+        self.removed.saved.clear();
+    }
+}

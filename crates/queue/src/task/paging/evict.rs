@@ -1,0 +1,133 @@
+//! Removes saved tasks from memory. When they exceed their limit, a sweep evicts all that can leave, so that its cost
+//! is shared by the tasks that have arrived since the last one.
+
+use crate::state::dirty::DirtyMark;
+use crate::state::paging::{REDRIVABLE_BYTES, RESIDENT_BYTES, Sweep, weight};
+use crate::state::task::{Slot, Stage, Task};
+use crate::state::window::{Position, Sequence, position_of};
+use crate::task::store::TaskStore;
+
+/// Number of tasks that a sweep examines in a turn. It exceeds the rows that a turn can fetch and save.
+const SWEPT_PER_TURN: usize = 4_096;
+
+impl TaskStore {
+    /// Returns the number of tasks that each sequence keeps in memory.
+    pub(super) fn shortest_head(&self) -> usize {
+        self.paging_head.unwrap_or(u32::MAX) as usize
+    }
+
+    /// Returns an estimate of the memory of all tasks, without payloads, in bytes.
+    fn resident_bytes(&self) -> u64 {
+        let live = self.tasks.resident();
+        live.tasks * RESIDENT_BYTES + live.extras + self.ended.redrivable.len() as u64 * REDRIVABLE_BYTES
+    }
+
+    /// Returns whether the shard should allow paging, so that it can begin when the limit is reached.
+    pub(crate) fn wants_paging(&self) -> bool {
+        self.paging_head.is_none() && self.resident_bytes() > self.paging.bytes_max / 2
+    }
+
+    /// Returns whether the tasks that could be paged out exceed their limit.
+    pub(in crate::task) fn is_crowded(&self) -> bool {
+        self.paging_head.is_some()
+            && self.resident_bytes().saturating_sub(self.paging.kept_bytes) > self.paging.bytes_max
+    }
+
+    pub(super) fn wants_to_evict(&self) -> bool {
+        let has_news = self.paging.has_saved || self.paging.fetched_bytes > self.paging.bytes_max;
+        self.paging.sweep.is_some() || (has_news && self.is_crowded())
+    }
+
+    /// Begins or continues a sweep, if one is due.
+    pub(super) fn evict_some(&mut self) {
+        if !self.wants_to_evict() {
+            return;
+        }
+        let mut sweep = self.paging.sweep.take().unwrap_or_else(|| {
+            (self.paging.has_saved, self.paging.fetched_bytes) = (false, 0);
+            Sweep::default()
+        });
+        if (0..SWEPT_PER_TURN).all(|_| self.sweep_live(&mut sweep) || self.sweep_ended(&mut sweep)) {
+            self.paging.sweep = Some(sweep);
+            return;
+        }
+        self.paging.kept_bytes = sweep.kept_bytes;
+        for sequence in sweep.trimmed {
+            if self.window(sequence).is_some_and(|window| window.paged == 0) {
+                self.close_window(sequence);
+            }
+        }
+        self.paging.queues.retain(|queue| self.tasks.queues.get(*queue).is_some_and(|queue| !queue.windows.is_empty()));
+    }
+
+    /// Examines the next live task. Returns false if there is none.
+    fn sweep_live(&mut self, sweep: &mut Sweep) -> bool {
+        let Some(slot) = self.tasks.slab.first_from(sweep.slot) else {
+            sweep.slot = u32::MAX;
+            return false;
+        };
+        sweep.slot = slot.0 + 1;
+        match position_of(self.tasks.get(slot)) {
+            Some((sequence, position)) if self.is_behind_head(sequence, position, sweep) => {
+                if self.can_leave(self.tasks.get(slot)) {
+                    self.evict(slot, sequence, position);
+                }
+            }
+            _ => sweep.kept_bytes += weight(self.tasks.get(slot)),
+        }
+        true
+    }
+
+    /// Examines the next task that can be redriven. Returns false if there is none.
+    fn sweep_ended(&mut self, sweep: &mut Sweep) -> bool {
+        let next = self.ended.redrivable.range(sweep.key..).next().map(|(key, _)| *key);
+        let Some(key) = next.filter(|_| self.ended.count() > self.shortest_head() as u64) else { return false };
+        sweep.key = key + 1;
+        if !self.ended.is_unsaved(key) && !self.paging.named.contains_key(&key) {
+            self.ended.redrivable.remove(&key);
+        }
+        true
+    }
+
+    /// Returns whether a position is behind the head of its sequence. A sweep gives each head its length once.
+    fn is_behind_head(&mut self, sequence: Sequence, position: Position, sweep: &mut Sweep) -> bool {
+        let shortest = self.shortest_head();
+        if self.tasks.queue(sequence.queue).waiting(sequence.order) <= shortest as u64 {
+            return false;
+        }
+        if sweep.trimmed.insert(sequence) || self.window_mut(sequence).head == 0 {
+            let is_growing = self.paging.short.contains(&sequence);
+            let window = self.window_mut(sequence);
+            let target = if is_growing { window.target } else { std::mem::take(&mut window.target) };
+            self.set_head(sequence, target.max(shortest));
+        }
+        self.window_mut(sequence).frontier < position
+    }
+
+    /// Returns whether readers see the current row of a task, and the next entry does not need it.
+    fn can_leave(&self, task: &Task) -> bool {
+        let is_being_saved = self.saves.frozen.is_some() && task.saving.save == self.saves.number;
+        let now = self.paging.horizon.unwrap_or_default().max(self.clocks.schedule);
+        let is_needed = self.paging.named.contains_key(&task.key) || task.has_expired(now);
+        task.saving.mark == DirtyMark::Clean && !is_being_saved && !is_needed
+    }
+
+    fn evict(&mut self, slot: Slot, sequence: Sequence, position: Position) {
+        if let Stage::Delayed(due) = self.tasks.get(slot).stage {
+            let delayed = &mut self.tasks.queues[sequence.queue as usize].delayed;
+            self.tasks.due.end_delay(delayed, sequence.queue, due, position.1);
+        } else if self.window_mut(sequence).strays.remove(&position).is_none() {
+            self.unlink(slot);
+        }
+        let task = self.tasks.slab.remove(slot);
+        if let Some(time) = task.expires_at() {
+            self.tasks.due.end_expiry(time, task.key);
+            self.paging.expiry_frontier = self.paging.expiry_frontier.into_iter().chain([(time.0, task.key - 1)]).min();
+        }
+        self.cache.leave(&task.payload);
+        self.tasks.paged.change(task.sizes(), u64::saturating_add);
+        let window = self.window_mut(sequence);
+        window.paged += 1;
+        window.newest = window.newest.max(task.updated_at);
+    }
+}

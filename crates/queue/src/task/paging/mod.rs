@@ -1,0 +1,27 @@
+//! Keeps a backlog on disk. Memory is a cache of the checkpoint: each replica decides on its own which tasks it holds,
+//! and no outcome and no row depends on that. Source: docs/adr/0018-paging.md.
+//!
+//! A queue has twelve *sequences*: ten ready lists, and the delayed tasks of two clocks. A long one has a *window*.
+//! Its *head*, up to the *frontier*, is in memory. Behind it, a task whose row is current can be *paged out*. Leased
+//! tasks and tasks with keys are *pinned*: they stay wherever they are.
+//!
+//! ```text
+//!    head       frontier    paged out, or fetched by key           not saved yet
+//!   ■ ■ ■ ■ ■ ■    |    · · · · · · · ■ · · · · · · · · · · · ·    ■ ■ ■ ■
+//! ```
+//!
+//! Invariants:
+//!
+//! 1. An entry is applied only when all that it can touch is in memory, and each head is longer than what it can take
+//!    (`prepare`). So the rules know nothing of paging, and the first task of a sequence is always in memory.
+//! 2. A task leaves memory only if readers of the checkpoint see its current row, and never during a fetch (`evict`).
+//! 3. A fetched row counts only if memory neither has its task nor remembers its removal (`load`). With 2, the task
+//!    was then paged out for the whole fetch, and the row is current.
+//! 4. Counts and sizes include the tasks that are paged out. The rows of long queues have them for a start (`start`).
+
+pub(crate) mod evict;
+pub(crate) mod fetch;
+pub(crate) mod load;
+pub(crate) mod prepare;
+pub(crate) mod start;
+pub(crate) mod windows;

@@ -1,0 +1,148 @@
+//! Decides whether memory has all that an entry or a query can touch, and asks for the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::Stamps;
+
+use crate::state::paging::Scope;
+use crate::state::window::{Order, Sequence, position_of};
+use crate::task::store::TaskStore;
+use crate::types::id::TaskKey;
+
+/// A head is filled ahead for this number of further entries like the current one.
+const ENTRIES_AHEAD: usize = 8;
+
+/// The limit of that for all sequences together, as a multiple of the shortest head.
+const HEADS_AHEAD_MAX: usize = 32;
+
+/// What the operations of an entry, or a query, can touch at most.
+#[derive(Default)]
+pub(crate) struct Reach<'a> {
+    pub(crate) tasks: Vec<(TaskKey, Scope)>,
+    /// The number of tasks that claims ask for, by tenant and queue. `None`: any queue.
+    pub(crate) claims: BTreeMap<(&'a str, Option<&'a str>), usize>,
+}
+
+impl TaskStore {
+    /// Returns whether any task of a scope is only in the checkpoint.
+    pub(crate) fn has_paged(&self, scope: Scope) -> bool {
+        self.tasks.paged.tasks > 0 || (scope == Scope::Ended && self.ended.has_paged())
+    }
+
+    /// Returns whether a query can be answered.
+    pub(crate) fn prepare_query(&mut self, reach: &Reach<'_>) -> bool {
+        let is_ready = self.knows_all(reach);
+        if !is_ready {
+            self.name(reach);
+        }
+        is_ready
+    }
+
+    /// Returns whether an entry with these stamps can be applied.
+    pub(crate) fn prepare_entry(&mut self, stamps: Stamps, reach: &Reach<'_>) -> bool {
+        let now =
+            Stamps { lease: self.clocks.lease.max(stamps.lease), schedule: self.clocks.schedule.max(stamps.schedule) };
+        self.paging.wants_expiries = !self.has_expired(now, 2 * self.due_per_entry);
+        let has_heads = self.prepare_heads(&self.taken(now, reach));
+        let is_ready = has_heads && self.has_expired(now, self.due_per_entry) && self.knows_all(reach);
+        self.paging.horizon = Some(now.schedule);
+        if !is_ready {
+            self.name(reach);
+        }
+        is_ready
+    }
+
+    /// Keeps the tasks of a waiting entry or query in memory, and has the next fetch look for the unknown ones.
+    fn name(&mut self, reach: &Reach<'_>) {
+        for (key, scope) in &reach.tasks {
+            self.paging.named.entry(key.0).and_modify(|widest| *widest = (*widest).max(*scope)).or_insert(*scope);
+        }
+    }
+
+    fn knows_all(&self, reach: &Reach<'_>) -> bool {
+        reach.tasks.iter().all(|(key, scope)| self.knows(key.0, *scope))
+    }
+
+    /// Returns whether memory has a task, or shows that the scope has no such task.
+    pub(super) fn knows(&self, key: u64, scope: Scope) -> bool {
+        !self.has_paged(scope) || self.overrides_rows(key) || self.paging.searched.get(&key) >= Some(&scope)
+    }
+
+    /// Returns whether memory has the current state of a task, so that its rows do not count.
+    pub(super) fn overrides_rows(&self, key: u64) -> bool {
+        self.tasks.find(key).is_some()
+            || self.paging.removed.contains(key)
+            || self.ended.redrivable.contains_key(&key)
+            || self.ended.is_unsaved(key)
+    }
+
+    /// Returns whether memory has the first `count` tasks that have expired, or all of them.
+    fn has_expired(&self, now: Stamps, count: usize) -> bool {
+        let Some(frontier) = self.paging.expiry_frontier.filter(|(time, _)| *time <= now.schedule.0) else {
+            return true;
+        };
+        self.tasks.due.expiries.iter().nth(count - 1).is_some_and(|(time, key)| (time.0, *key) <= frontier)
+    }
+
+    /// Returns how many tasks an entry can take from the head of each sequence that continues on disk.
+    fn taken(&self, now: Stamps, reach: &Reach<'_>) -> BTreeMap<Sequence, usize> {
+        let (due, limit) = (&self.tasks.due, self.due_per_entry);
+        let expired = due.expiries.iter().take_while(|(time, _)| *time <= now.schedule).take(limit);
+        let mut leaving: Vec<u64> = expired.map(|(_, key)| *key).collect();
+        // Claims end the expired tasks that the due phase has left.
+        let passed_over = if leaving.len() == limit { limit } else { 0 };
+        leaving.extend(due.first_delays(now, limit, |queue| &self.tasks.queue(queue).delayed));
+        leaving.extend(reach.tasks.iter().map(|(key, _)| key.0));
+
+        let mut taken = BTreeMap::new();
+        for (sequence, position) in leaving.iter().filter_map(|key| position_of(self.tasks.get(self.tasks.find(*key)?)))
+        {
+            if self.window(sequence).is_some_and(|window| window.paged > 0 && position <= window.frontier) {
+                *taken.entry(sequence).or_default() += 1;
+            }
+        }
+        for queue in self.claimed_queues(reach) {
+            let entry = self.tasks.queue(queue);
+            let asked = |command| reach.claims.get(&(&*entry.tenant, command)).copied().unwrap_or(0);
+            let mut claims = asked(None) + asked(Some(&*entry.command)) + passed_over;
+            // Claims reach a priority only after they have taken all tasks of the higher ones.
+            for (order, window) in entry.windows.range(..Order::Lease).rev().filter(|(_, window)| window.paged > 0) {
+                let taken = taken.entry(Sequence { queue, order: *order }).or_default();
+                let left = (window.head + window.paged as usize).saturating_sub(*taken);
+                *taken += claims;
+                claims = claims.saturating_sub(left);
+            }
+        }
+        taken
+    }
+
+    /// Returns queues from which an entry can claim, including all such queues with a window.
+    fn claimed_queues(&self, reach: &Reach<'_>) -> BTreeSet<u32> {
+        let mut queues = BTreeSet::new();
+        for (tenant, command) in reach.claims.keys() {
+            let is_own = |queue: &&u32| self.tasks.queues.get(**queue).is_some_and(|queue| *queue.tenant == **tenant);
+            match command {
+                Some(command) => queues.extend(self.queue_id(tenant, command)),
+                None => queues.extend(self.paging.queues.iter().filter(is_own)),
+            }
+        }
+        queues
+    }
+
+    /// Returns whether each head outlasts an entry, and asks for more tasks where one runs low.
+    fn prepare_heads(&mut self, taken: &BTreeMap<Sequence, usize>) -> bool {
+        let shortest = self.shortest_head();
+        let mut is_ready = true;
+        for (sequence, count) in taken {
+            let ahead = (count * ENTRIES_AHEAD).min(shortest * HEADS_AHEAD_MAX / taken.len()).max(shortest);
+            let window = self.window_mut(*sequence);
+            window.target = window.target.max(count + ahead);
+            let is_enough = window.head > *count;
+            if !is_enough || (window.head < window.target * 2 / 3 && !window.is_damaged) {
+                self.paging.short.insert(*sequence);
+            }
+            is_ready &= is_enough;
+        }
+        is_ready
+    }
+}
