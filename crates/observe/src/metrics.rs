@@ -33,6 +33,8 @@ pub struct Metrics {
     /// Maximum number of queues. Further ones are counted as `other`. `selection` chooses them.
     commands_max: usize,
     by_tenant: bool,
+    /// Number of live tasks that this node has only on disk.
+    pub tasks_paged: AtomicU64,
     /// Number of batches that have not ended, in the shards that this node leads.
     pub batches_open: AtomicU64,
     /// Age of the oldest of them.
@@ -90,6 +92,7 @@ impl Metrics {
             commands: Mutex::new(BTreeMap::new()),
             commands_max,
             by_tenant,
+            tasks_paged: AtomicU64::new(0),
             batches_open: AtomicU64::new(0),
             batch_oldest_age_ms: AtomicU64::new(0),
             schedules_blocked: AtomicU64::new(0),
@@ -137,6 +140,7 @@ impl Metrics {
         let selected = self.select(queues, crate::clock::now());
         self.render_commands(&mut out);
         self.render_depths(&mut out, queues, &selected);
+        one(&mut out, &families::TASKS_PAGED, self.tasks_paged.load(Relaxed) as f64);
         one(&mut out, &families::BATCHES_OPEN, self.batches_open.load(Relaxed) as f64);
         one(&mut out, &families::BATCH_OLDEST_AGE, self.batch_oldest_age_ms.load(Relaxed) as f64 / 1000.0);
         one(&mut out, &families::SCHEDULES_BLOCKED, self.schedules_blocked.load(Relaxed) as f64);
