@@ -36,6 +36,7 @@ mod lists;
 mod metrics;
 mod operator;
 mod operators;
+mod paging;
 mod questions;
 mod queues;
 mod rate_limits;
