@@ -37,7 +37,7 @@ use queue::{
     TaskView, codec,
 };
 
-use crate::support::Shard;
+use crate::support::{self, Shard};
 
 #[expect(clippy::disallowed_methods, reason = "golden files are on disk")]
 fn compare(golden: &str, found: &str) {
@@ -218,7 +218,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
         Op::Batch(op) => {
             !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. } | BatchOp::Rerun(_) | BatchOp::Skip { .. })
         }
-        Op::ForgetSessions { .. } => true,
+        Op::ForgetSessions { .. } | Op::AllowPaging { .. } => true,
         _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
 }
@@ -507,6 +507,7 @@ fn operations() {
             from: Some(PartRun { number: 300, run: 2 }),
         })),
         Op::Batch(BatchOp::Skip { tenant: "acme", id: [7; 16], number: 300 }),
+        Op::AllowPaging { head: 300 },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -825,6 +826,24 @@ fn the_row_of_a_session_is_that_on_record() {
     }
     shard.restart();
     compare("sessions.txt", &printed(&shard, |table| table == "sessions" || table == "shard"));
+}
+
+/// Goal: the sums of a long queue and of its dead and failed tasks keep their bytes. A short queue has none.
+#[test]
+fn the_sums_of_a_backlog_are_those_on_record() {
+    let mut shard = Shard::new(1_767_225_600_000);
+    let retry = End::retry(Millis(60_000), "busy");
+    for (attempts, end) in [(1, retry.clone()), (2, retry), (1, End::fail(None, "no such address"))] {
+        shard.apply(&Op::Create(Create { max_attempts: Some(attempts), ..mail() }));
+        let grant = support::claim(&mut shard, "w1").expect("a task is ready");
+        shard.apply(&support::lease(&grant).end(end));
+    }
+    let later = Create { schedule: ReadyAt::At(ScheduleTime(1_767_230_000_000)), ..mail() };
+    shard.apply_all(&[mail(), mail(), later, Create { command: "short", ..mail() }].map(Op::Create));
+    shard.restart();
+    shard.apply_all(&[Op::AllowPaging { head: 2 }, Op::AllowPaging { head: 300 }]);
+    shard.restart();
+    compare("backlog.txt", &printed(&shard, |table| ["queues", "shard", "usage"].contains(&table)));
 }
 
 /// Prints the selected tables of the checkpoint with their rows.

@@ -9,6 +9,7 @@ mod figures;
 mod formats;
 mod listing;
 mod owners;
+mod paging;
 mod quotas;
 mod redrives;
 mod reruns;
