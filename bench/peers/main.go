@@ -49,6 +49,7 @@ type order struct {
 	System         string
 	Sync           bool
 	Nodes, Backlog int
+	Waiting        int
 	Warmup, Length time.Duration
 	Codeq, Folder  string
 }
@@ -90,6 +91,9 @@ func runOne(text string) error {
 	if l.generator != nil {
 		run = func() (*outcome, error) { return l.generator(o.Warmup, o.Length) }
 	}
+	if o.Waiting > 0 {
+		run = func() (*outcome, error) { return measureWaiting(l, o.Waiting) }
+	}
 	result, err := run()
 	if err != nil {
 		return err
@@ -109,11 +113,12 @@ func compare() error {
 	durability := flag.String("durability", "sync", "sync: acknowledge after fsync; buffered: a crash loses at most one second")
 	nodes := flag.Int("nodes", 1, "`number` of nodes: 1, or 3 for codeq, nats and rabbitmq")
 	backlog := flag.Int("backlog", 2000, "maximum number of `tasks` that wait in the queue")
+	waiting := flag.Int("waiting", 0, "measure the memory and the restart with this number of waiting `tasks` instead of cycles; needs --json")
 	binary := flag.String("codeq", "codeq", "`path` of codeq")
 	folder := flag.String("dir", os.TempDir(), "`folder` for the data of the servers; its disk is measured")
 	asJSON := flag.Bool("json", false, "print all runs as JSON instead of tables; a failed run is one of them, not an error")
 	flag.Parse()
-	if *durability != "sync" && *durability != "buffered" || *nodes != 1 && *nodes != 3 || flag.NArg() > 0 {
+	if *durability != "sync" && *durability != "buffered" || *nodes != 1 && *nodes != 3 || *waiting > 0 && !*asJSON || flag.NArg() > 0 {
 		return errors.New("invalid arguments; see --help")
 	}
 	var run []string
@@ -149,7 +154,7 @@ func compare() error {
 	var wrong []string
 	for round := range *rounds {
 		for _, name := range run {
-			text, err := json.Marshal(order{System: name, Sync: *durability == "sync", Nodes: *nodes, Backlog: *backlog,
+			text, err := json.Marshal(order{System: name, Sync: *durability == "sync", Nodes: *nodes, Backlog: *backlog, Waiting: *waiting,
 				Warmup: duration(*warmup), Length: duration(*seconds), Codeq: path, Folder: *folder})
 			if err != nil {
 				return err

@@ -67,7 +67,8 @@ func natsWith(s setup, producers, workers, batch int, atomic bool) (*load, error
 		return nil, err
 	}
 	connect := func() (*nats.Conn, jetstream.JetStream, error) {
-		conn, err := nats.Connect(urls)
+		// The default pause of two seconds would count as the time of a restart.
+		conn, err := nats.Connect(urls, nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond), nats.ReconnectJitter(0, 0))
 		if err != nil {
 			return nil, nil, err
 		}

@@ -44,6 +44,9 @@ type outcome struct {
 	Batch                int
 	Tasks                int
 	Wrong                string // lost or repeated tasks, and errors
+
+	// With --waiting: the restart, its processor time in seconds, and the memory after it.
+	StartSeconds, StartCPU, StartMiB float64
 }
 
 const payloadBytes = 100

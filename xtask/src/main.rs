@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
+mod backlog;
 mod bench;
 mod binary;
 mod changed_sdks;
@@ -71,6 +72,8 @@ enum Command {
     Faults(faults::FaultsArgs),
     /// Fill servers until they refuse tasks, and check that they restart, drain and accept tasks again.
     Full(full::FullArgs),
+    /// Fill nodes that have little memory with millions of tasks, and drain them in order while leaders are killed.
+    Backlog(backlog::BacklogArgs),
     /// Upgrade clusters of the released versions node by node under load, and return them to those versions.
     Upgrade(upgrade::UpgradeArgs),
     /// Run random workflows with failures and repairs, and compare each with its sequential evaluation.
@@ -130,6 +133,7 @@ fn main() -> ExitCode {
         Command::ChangedSdks => changed_sdks::run(),
         Command::Faults(args) => faults::run(&args),
         Command::Full(args) => full::run(&args),
+        Command::Backlog(args) => backlog::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),
         Command::Workflows(args) => workflows::run(&args),
         Command::Semver => semver::run(),

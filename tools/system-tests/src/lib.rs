@@ -1,5 +1,5 @@
-//! Tests real clusters under load: [`faults`], [`full`], [`upgrade`] and [`soak`]. [`workflows`] is a property test.
-//! `docs/internals/faults.md` describes them.
+//! Tests real clusters under load: [`faults`], [`full`], [`backlog`], [`upgrade`] and [`soak`]. [`workflows`] is a
+//! property test. `docs/internals/faults.md` describes them.
 //!
 //! `tests/system.rs` has one test for each scenario, and cargo-nextest runs them. The benchmarks of xtask use the same
 //! [`cluster`] and [`load`].
@@ -9,8 +9,10 @@
 
 #![expect(clippy::print_stdout, reason = "the scenarios print their figures")]
 
+pub mod backlog;
 mod cap;
 pub mod cluster;
+mod connections;
 mod disks;
 pub mod faults;
 mod features;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use harness::Server;
 use serde_json::json;
-use system_tests::load::fill_with;
+use system_tests::load::{fill, fill_with};
 
 use crate::bench::load::{Load, thousands};
 use crate::bench::sections::CYCLES;
@@ -24,6 +24,8 @@ enum Tasks {
     Waiting,
     /// Each has an idempotency key of the length of a UUID.
     WaitingWithKeys,
+    /// A fairness key keeps them in memory.
+    Resident,
     /// By this workload of `codeq bench`.
     Completed(&'static str),
 }
@@ -47,6 +49,7 @@ pub(super) fn memory(bench: &Bench, earlier: Option<&Path>) -> Result<String> {
     }
     all.push(load(bench, &bench.codeq, "waiting", Tasks::Waiting)?);
     all.push(load(bench, &bench.codeq, "waiting, with keys of 36 bytes", Tasks::WaitingWithKeys)?);
+    all.push(load(bench, &bench.codeq, "waiting, with a fairness key", Tasks::Resident)?);
     all.push(load(bench, &bench.codeq, "completed", Tasks::Completed("stream"))?);
     all.push(load(bench, &bench.codeq, "completed, by the Rust SDK", Tasks::Completed("sdk"))?);
     std::thread::sleep(bench.duration(SETTLED));
@@ -80,6 +83,11 @@ fn load(bench: &Bench, codeq: &Path, name: &'static str, kind: Tasks) -> Result<
     let tasks = match kind {
         Tasks::Waiting => Bench::fill(&server, bench.many()).map(|()| bench.many()),
         Tasks::WaitingWithKeys => fill_with_keys(&server, bench.many() / 2),
+        Tasks::Resident => {
+            let mut task = Bench::waiting_task();
+            task["fairnessKey"] = json!("customer");
+            fill(server.addr(), &task, bench.many() / 2).map(|()| bench.many() / 2)
+        }
         Tasks::Completed(workload) => complete(bench, &server, workload),
     }?;
     let at_once = server.process.resident_bytes()?.saturating_sub(before);

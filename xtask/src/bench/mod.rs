@@ -11,6 +11,7 @@ mod failover;
 mod lists;
 mod load;
 mod memory;
+mod paging;
 mod pairs;
 mod peers;
 mod probe;
@@ -42,6 +43,8 @@ pub(crate) struct BenchArgs {
     #[arg(long, required_if_eq("only", "earlier"))]
     earlier: Option<PathBuf>,
     #[command(flatten)]
+    sizes: paging::Sizes,
+    #[command(flatten)]
     program: Program,
 }
 
@@ -57,6 +60,12 @@ enum Section {
     SlowDisks,
     /// Measure the memory of waiting and of ended tasks.
     Memory,
+    /// Compare the memory and the start with ten million waiting tasks with those of Redis and NATS.
+    Waiting,
+    /// Compare a drain from disk with one from memory.
+    Drain,
+    /// Measure other queues while a long queue is filled and drained, against a short one.
+    OtherQueue,
     /// Compare the time and the memory of a batch of a million tasks with those of a tenth.
     Batches,
     /// Crawl 100,000 folders with a growing batch while leaders and workers are killed, and measure other requests.
@@ -92,12 +101,15 @@ enum Section {
 }
 
 /// The sections of `docs/benchmarks.md`.
-const PAGE: [Section; 7] = [
+const PAGE: [Section; 10] = [
     Section::Peers,
     Section::Three,
     Section::Failover,
     Section::SlowDisks,
     Section::Memory,
+    Section::Waiting,
+    Section::Drain,
+    Section::OtherQueue,
     Section::Batches,
     Section::Crawl,
 ];
@@ -120,6 +132,9 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
             Section::Failover => failover::failover(&bench)?,
             Section::SlowDisks => slow_disks::slow_disks(&bench)?,
             Section::Memory => memory::memory(&bench, args.earlier.as_deref())?,
+            Section::Waiting => peers::waiting(&bench, args.sizes.tasks.unwrap_or(10 * bench.many()))?,
+            Section::Drain => paging::drain(&bench, &args.sizes)?,
+            Section::OtherQueue => paging::other_queue(&bench, &args.sizes)?,
             Section::Batches => batches::batches(&bench)?,
             Section::Crawl => crawl::crawl(&bench)?,
             Section::Ratio => pairs::bare(&bench)?,

@@ -1,9 +1,10 @@
-//! Compares codeq with other task queues, and three nodes with one. Both tables come from the same runs.
+//! Compares codeq with other task queues: their rates on one node and on three, and the cost of waiting tasks.
 //! `bench/peers/README.md` describes the method.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::process::Command;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -72,9 +73,9 @@ const SYSTEMS: [System; 10] = [
 /// What `peers --json` prints.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Report {
+struct Report<T = Run> {
     fsync_ms: f64,
-    results: BTreeMap<String, Vec<Run>>,
+    results: BTreeMap<String, Vec<T>>,
 }
 
 #[derive(Deserialize)]
@@ -88,6 +89,20 @@ struct Run {
     wrong: String,
 }
 
+/// A run of `peers --waiting`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WaitingRun {
+    #[serde(rename = "MiB")]
+    mib: f64,
+    #[serde(rename = "StartMiB")]
+    start_mib: f64,
+    start_seconds: f64,
+    #[serde(rename = "StartCPU")]
+    start_cpu: f64,
+    wrong: String,
+}
+
 /// All runs, by system and number of nodes.
 #[derive(Default)]
 struct Runs(BTreeMap<(String, u8), Vec<Run>>);
@@ -95,8 +110,7 @@ struct Runs(BTreeMap<(String, u8), Vec<Run>>);
 /// Runs all systems in turn, on one node and on three, so that a change in the machine's speed affects all of them.
 pub(super) fn peers(bench: &Bench) -> Result<String> {
     install(NEEDS)?;
-    let folder = bench.folder.0.canonicalize()?;
-    output(Command::new("go").args(["-C", "bench/peers", "build", "-o"]).arg(&folder).args([".", "tool"]))?;
+    let folder = build(bench)?;
     let (rounds, seconds) = if bench.quick { (1, 1) } else { (ROUNDS, SECONDS) };
     let mut runs = Runs::default();
     let mut fsyncs = Vec::new();
@@ -120,16 +134,61 @@ pub(super) fn peers(bench: &Bench) -> Result<String> {
          The same runs. The three nodes share the cores and the disk, and have no network between them.\n\
          The time to create is the median wait of a producer under this full load.\n\n{}",
         median(fsyncs),
-        versions(bench)?,
+        versions(bench, &VERSIONS)?,
         runs.comparison()?,
         runs.ratios()?,
         runs.cost_of_three()?,
     ))
 }
 
-fn versions(bench: &Bench) -> Result<String> {
+/// Fills one server of each system with `tasks`, and restarts it.
+pub(super) fn waiting(bench: &Bench, tasks: u64) -> Result<String> {
+    install(&NEEDS[..2])?;
+    let folder = build(bench)?;
+    let mut rows = String::new();
+    let systems =
+        [("codeq-batch", "codeq"), ("redis-streams-batch", "Redis Streams"), ("nats-async", "NATS JetStream")];
+    for (name, title) in systems {
+        note(&format!("waiting: {title}"));
+        let mut command = Command::new(folder.join("peers"));
+        command.args(["--json", "--rounds=1", "--durability=buffered", "--systems", name]);
+        command.arg(format!("--waiting={tasks}")).arg("--dir").arg(&folder).arg("--codeq").arg(&bench.codeq);
+        // By default, the caches grow with the memory of the machine.
+        command.env("CODEQ_MEMORY_BUDGET", "256MiB").stderr(Stdio::inherit());
+        let report: Report<WaitingRun> =
+            serde_json::from_str(&output(&mut command)?).context("peers prints no JSON")?;
+        let WaitingRun { mib, start_mib, start_seconds, start_cpu, wrong } =
+            report.results.into_values().flatten().next().context("peers reports no run")?;
+        ensure!(wrong.is_empty() || title != "codeq", "{title}: {wrong}");
+        let row = if wrong.is_empty() {
+            format!("| {title} | {mib:.0} MiB | {start_mib:.0} MiB | {start_seconds:.2} s | {start_cpu:.2} s |")
+        } else {
+            format!("| {title} | failed: {wrong} | – | – | – |")
+        };
+        note(&row);
+        writeln!(rows, "{row}")?;
+    }
+    Ok(format!(
+        "### Waiting tasks\n\n\
+         One server with {} waiting tasks is stopped and started. The start lasts until it reports their number.\n\
+         codeq has a memory budget of 256 MiB. {}.\n\n\
+         | system | resident memory after the fill | after the start | time to start | its processor time |\n\
+         |---|--:|--:|--:|--:|\n{rows}",
+        thousands(tasks),
+        versions(bench, &[VERSIONS[0], VERSIONS[2]])?,
+    ))
+}
+
+/// Builds the load generator and NATS, and returns their folder.
+fn build(bench: &Bench) -> Result<PathBuf> {
+    let folder = bench.folder.0.canonicalize()?;
+    output(Command::new("go").args(["-C", "bench/peers", "build", "-o"]).arg(&folder).args([".", "tool"]))?;
+    Ok(folder)
+}
+
+fn versions(bench: &Bench, systems: &[(&str, &str)]) -> Result<String> {
     let mut versions = Vec::new();
-    for (name, command) in VERSIONS {
+    for &(name, command) in systems {
         let printed = output(Command::new("env").arg("-C").arg(&bench.folder.0).args(["sh", "-c", command]))?;
         let mut numbers = printed.split(|letter: char| !letter.is_ascii_digit() && letter != '.');
         let version = numbers.find(|number| number.contains('.'));

@@ -11,9 +11,15 @@ use harness::{Client, PATIENCE, eventually};
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// The durations of requests, ascending.
+#[derive(Default)]
 pub(super) struct Waits(Vec<Duration>);
 
 impl Waits {
+    pub(super) fn merge(&mut self, other: Waits) {
+        self.0.extend(other.0);
+        self.0.sort_unstable();
+    }
+
     /// Returns a percentile in milliseconds. 100 is the maximum.
     pub(super) fn ms(&self, percent: usize) -> f64 {
         self.0[(self.0.len() * percent).div_ceil(100) - 1].as_secs_f64() * 1000.0

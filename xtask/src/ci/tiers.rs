@@ -67,6 +67,7 @@ pub(super) const CI: Tier = Tier {
 const CLUSTERS: &[Step] = &[
     ("faults", "cargo xtask faults --quick"),
     ("full", "cargo xtask full --quick"),
+    ("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
     ("soak", "cargo xtask soak --minutes 0 --calm-seconds 0 --memory-mib 192 --languages python"),
     ("documents", "cargo xtask documents"),
     ("dashboard", "cargo xtask dashboard"),
@@ -129,6 +130,7 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("faults", "CODEQ_TEST_TIMED=1 cargo xtask faults --seed $SEED"),
             ("workflows", "cargo xtask workflows --seed $SEED --seeds 500"),
             ("full", "cargo xtask full"),
+            ("backlog", "CODEQ_TEST_TIMED=1 cargo xtask backlog"),
             ("upgrade", "CODEQ_TEST_TIMED=1 cargo xtask upgrade"),
             ("soak", "CODEQ_TEST_TIMED=1 cargo xtask soak"),
             ("sdks", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases"),

@@ -279,8 +279,13 @@ impl Cluster {
     pub fn spawn(&mut self, place: usize) -> Result<()> {
         let mut command = Command::new(&self.codeq);
         self.arguments(&mut command, place);
-        self.preload.iter().for_each(|preload| preload.add_to(&mut command, place));
+        self.preload(&mut command, place);
         self.spawn_as(place, command)
+    }
+
+    /// Gives the process of `command` the ailments of a node.
+    pub(crate) fn preload(&self, command: &mut Command, place: usize) {
+        self.preload.iter().for_each(|preload| preload.add_to(command, place));
     }
 
     /// Starts a node with a custom command that ends with [`Cluster::arguments`].
@@ -512,7 +517,7 @@ impl Cluster {
         wait_until("three members to catch up", || Ok(self.is_whole()))
     }
 
-    fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         let Some(leader) = self.leader_among(&[0, 1, 2]) else { return false };
         let Some(view) = self.view(leader) else { return false };
         // Until the next entry, the leader keeps probing a member that has everything.

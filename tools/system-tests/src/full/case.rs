@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::full::client::{Servers, lock, while_progressing};
+use crate::connections::{Servers, lock, while_progressing};
 use crate::full::kinds::{Kind, QUEUE};
 use crate::full::nodes::{Figures, Nodes};
 use crate::full::producers::{Producers, REFUSED_FOR};
@@ -30,7 +30,7 @@ impl Case {
     /// Runs the case and prints its figures. After a failure, also prints the ends of the logs.
     pub(super) fn run(&self, codeq: &Path) -> Result<()> {
         let mut nodes = Nodes::new(codeq, &self.name(), self.node_count, self.disk_mib << 20)?;
-        let producers = Producers::new(self.kind);
+        let producers = Producers::new(self.kind, self.disk_mib);
         let mut run = Run { case: self, producers, figures: Figures::default(), notes: Vec::new() };
         let outcome = run.play(&mut nodes);
         let verdict = if outcome.is_ok() { "ok" } else { "failed" };

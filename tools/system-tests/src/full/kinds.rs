@@ -11,11 +11,16 @@ pub(super) const CREATE_COUNT_MAX: usize = 1000;
 /// The highest value of `limits.batchClaim`.
 pub(super) const CLAIM_COUNT_MAX: usize = 100;
 
+/// From this size of a disk on, small tasks that stay in memory fill the memory first.
+const AMPLE_DISK_MIB: u64 = 1024;
+
 /// A kind of tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Kind {
     /// Payloads of 14 bytes.
     Small,
+    /// Small tasks that leave memory on a disk of any size.
+    Paged,
     /// Payloads of 500 kB.
     Large,
     /// Small tasks with three labels.
@@ -38,14 +43,16 @@ impl Kind {
         format!("{self:?}").to_lowercase()
     }
 
-    /// Returns the JSON members that all tasks of this kind have.
-    pub(super) fn task_members(self) -> String {
-        let small = format!(r#""command":"{QUEUE}","payload":{{"user":12345}}"#);
+    /// Returns the JSON members that all tasks of this kind have. On an ample disk, a fairness key keeps small tasks in
+    /// memory, so that the cases reach both limits.
+    pub(super) fn task_members(self, disk_mib: u64) -> String {
+        let key = if disk_mib >= AMPLE_DISK_MIB && self != Kind::Paged { r#","fairnessKey":"a""# } else { "" };
+        let small = format!(r#""command":"{QUEUE}","payload":{{"user":12345}}{key}"#);
         match self {
             Kind::Large => members_with_payload(500_000),
             Kind::Retention => members_with_payload(2_000),
             Kind::Failing => small + r#","maxAttempts":2"#,
-            Kind::Small | Kind::Labelled | Kind::Keyed | Kind::Delayed | Kind::Batches => small,
+            Kind::Small | Kind::Paged | Kind::Labelled | Kind::Keyed | Kind::Delayed | Kind::Batches => small,
         }
     }
 

@@ -1,10 +1,9 @@
 //! Fills servers with little memory and small disks until they refuse tasks, and checks that they restart, drain and
 //! accept tasks again. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `case`, `kinds`, `nodes`, `producers`, `workers`, `client`. `writes` is a check of its own.
+//! Reading order: `case`, `kinds`, `nodes`, `producers`, `workers`. `writes` is a check of its own.
 
 mod case;
-mod client;
 mod kinds;
 mod nodes;
 mod producers;

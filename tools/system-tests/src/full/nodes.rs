@@ -10,9 +10,9 @@ use harness::{Folder, status_bytes};
 
 use crate::cap::MemoryCap;
 use crate::cluster::{Cluster, NAMES, NODES};
+use crate::connections::Servers;
 use crate::disks::Disk;
-use crate::full::client::Servers;
-use crate::full::kinds::{CLAIM_COUNT_MAX, CREATE_COUNT_MAX};
+use crate::full::kinds::{CLAIM_COUNT_MAX, CREATE_COUNT_MAX, QUEUE};
 
 const MEMORY_BYTES: u64 = 256 << 20;
 
@@ -56,7 +56,7 @@ impl Nodes {
             disks.push(disk);
             caps.push(MemoryCap::new(&format!("{name}-{node}"), MEMORY_BYTES));
         }
-        let servers = Servers::new((0..count).map(|place| cluster.addr(place)).collect());
+        let servers = Servers::new((0..count).map(|place| cluster.addr(place)).collect(), QUEUE);
         Ok(Nodes { cluster, disks, caps, _folder: folder, processes: Vec::new(), servers })
     }
 

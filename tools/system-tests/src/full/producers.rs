@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::cluster::NODES;
-use crate::full::client::{Connection, PAUSE, Servers, is_item_unavailable, lock, strings, while_progressing};
+use crate::connections::{Connection, PAUSE, Servers, is_item_unavailable, lock, strings, while_progressing};
 use crate::full::kinds::Kind;
 
 /// A server counts as full when it has refused all tasks for this long.
@@ -58,8 +58,8 @@ impl Ledger {
 }
 
 impl Producers {
-    pub(super) fn new(kind: Kind) -> Producers {
-        let members = kind.task_members();
+    pub(super) fn new(kind: Kind, disk_mib: u64) -> Producers {
+        let members = kind.task_members(disk_mib);
         Producers { kind, members, next: AtomicU64::new(0), wave: Mutex::default(), ledger: Mutex::default() }
     }
 
@@ -153,7 +153,7 @@ impl Producers {
                 Kind::Delayed => format!("{{{members},{delay}}}"),
                 Kind::Batches if place.is_multiple_of(2) => format!(r#"{{{members},"name":"t{place}"}}"#),
                 Kind::Batches => format!(r#"{{{members},"dependsOn":["t{}"]}}"#, place - 1),
-                Kind::Small | Kind::Large | Kind::Failing | Kind::Retention => format!("{{{members}}}"),
+                Kind::Small | Kind::Paged | Kind::Large | Kind::Failing | Kind::Retention => format!("{{{members}}}"),
             }
         };
         Ok((0..count as u64).map(task).collect::<Vec<String>>().join(","))

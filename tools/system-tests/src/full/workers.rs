@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::full::client::{Connection, PAUSE, Servers, is_item_unavailable, lock, strings, while_progressing};
+use crate::connections::{Connection, PAUSE, Servers, is_item_unavailable, lock, strings, while_progressing};
 use crate::full::kinds::{Kind, QUEUE};
 use crate::full::producers::Ledger;
 

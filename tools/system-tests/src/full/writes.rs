@@ -7,8 +7,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use harness::{Folder, Server, printed};
 
-use crate::full::client::{Servers, strings, while_progressing};
-use crate::full::kinds::{Kind, members_with_payload};
+use crate::connections::{Servers, strings, while_progressing};
+use crate::full::kinds::{Kind, QUEUE, members_with_payload};
 use crate::full::workers::Worker;
 
 /// The bound on the ratio. A waiting task also has a row of its own in the checkpoint.
@@ -58,7 +58,7 @@ pub(super) fn check(codeq: &Path) -> Result<()> {
 
 /// Returns the bytes that the server writes per payload byte.
 fn measure(codeq: &Path, server: &Server, payload_bytes: usize, completion: Completion) -> Result<f64> {
-    let servers = Servers::new(vec![server.addr()]);
+    let servers = Servers::new(vec![server.addr()], QUEUE);
     let mut producer = servers.connection(0);
     let mut worker = Worker::new(servers.connection(0), Kind::Small);
     let count = ROUND_BYTES / payload_bytes;

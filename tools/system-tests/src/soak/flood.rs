@@ -102,9 +102,10 @@ impl Flood {
     }
 }
 
-/// Returns a task with a key. Labels stay in memory while a task waits, and each hundredth task has a large payload.
+/// Returns a task whose fairness key keeps its labels in memory. Each hundredth task has a large payload.
 fn task(round: u32, number: usize) -> Value {
     let labels: BTreeMap<String, String> = (0..16).map(|label| (format!("{label:0100}"), "v".repeat(128))).collect();
     let payload = "x".repeat(if number.is_multiple_of(100) { 50_000 } else { 100 });
-    json!({ "command": QUEUE, "payload": payload, "labels": labels, "idempotencyKey": format!("{round}-{number}") })
+    let key = format!("{round}-{number}");
+    json!({ "command": QUEUE, "payload": payload, "labels": labels, "idempotencyKey": key, "fairnessKey": "flood" })
 }

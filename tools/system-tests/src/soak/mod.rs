@@ -1,9 +1,9 @@
 //! Runs three nodes with capped memory and small disks in rounds, and checks that nothing is lost and that memory,
 //! disk, descriptors and latency level off.
 //!
-//! The SDKs produce and work all the time. Each round kills the leader, replaces a node, and floods the cluster until
-//! it refuses tasks. Between these events it uses every feature. One node is never restarted, so that its curves show
-//! any leak.
+//! The SDKs produce and work all the time. Each round kills the leader and replaces a node while a backlog is on disk,
+//! and then floods the cluster until it refuses tasks. Between these events it uses every feature. One node is never
+//! restarted, so that its curves show any leak.
 //!
 //! Reading order: `nodes`, `traffic` (the SDKs), `flood`, `curves`.
 
@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::backlog::{Queue, Shape, wait_until_paged};
 use crate::cluster::NODES;
 use crate::features::Clients;
 use crate::features::batches::{Plan, StartedBatch};
@@ -85,11 +86,19 @@ fn subjects() -> Result<Vec<(String, Command)>> {
 
 /// Returns the number of tasks that the flood has created.
 fn play_round(nodes: &mut CappedCluster, round: u32, calm: Duration) -> Result<usize> {
+    let backlog = Queue::new(nodes.cluster.addrs(), &format!("backlog-{round}"), Shape::heavy());
+    // Twice as many as each of the two shards keeps in memory.
+    let tasks = nodes.memory_bytes / 16 / Shape::HEAVY_BYTES;
+    backlog.fill(tasks, None)?;
+    wait_until_paged(&nodes.cluster.addrs(), tasks / 4)?;
     nodes.lead(KILLED)?;
     nodes.restart(KILLED).context("the killed leader does not return")?;
     use_features(nodes, &format!("{round}a"), calm)?;
     nodes.replace().context("the replaced node does not return")?;
     use_features(nodes, &format!("{round}b"), calm)?;
+    backlog.check_counts()?;
+    backlog.drain().context("the backlog does not drain in order")?;
+    delete_queues(nodes, "backlog-")?;
     let flood = Flood::until_refused(&nodes.cluster.addrs(), round)?;
     nodes.restart(KILLED).context("a full node does not start again")?;
     let flooded = flood.drain()?;

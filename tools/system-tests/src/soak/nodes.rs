@@ -37,6 +37,8 @@ pub(super) struct CappedCluster {
     pub(super) cluster: Cluster,
     pub(super) disks: Vec<Disk>,
     caps: [MemoryCap; NODES],
+    /// The limit of each node.
+    pub(super) memory_bytes: u64,
     /// Holds the disks and the backups.
     _folder: Folder,
 }
@@ -57,7 +59,7 @@ impl CappedCluster {
             cluster.keeps_data_in(place, disk.folder().join("data"));
         }
         let caps = NAMES.map(|name| MemoryCap::new(name, memory_bytes));
-        let mut nodes = CappedCluster { cluster, disks, caps, _folder: folder };
+        let mut nodes = CappedCluster { cluster, disks, caps, memory_bytes, _folder: folder };
         (0..NODES).try_for_each(|place| nodes.spawn(place))?;
         nodes.cluster.start_all()?;
         Ok(nodes)

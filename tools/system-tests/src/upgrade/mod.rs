@@ -4,8 +4,9 @@
 //! the replicas agree at the end. A timed run also checks that writes pause for less than a second.
 //!
 //! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `requests` (what must keep
-//! working), `workflow` (what must finish), `new_features` (what must wait), `pause`.
+//! working), `workflow` (what must finish), `new_features` (what must wait), `backlog`, `pause`.
 
+mod backlog;
 mod new_features;
 mod nodes;
 mod pause;
@@ -45,6 +46,8 @@ pub enum Scenario {
     Behind,
     /// Upgrade two nodes, then return both to the release while an upgraded node leads.
     Back,
+    /// Upgrade with a long queue, which must leave memory only after the last node.
+    Backlog,
     /// Upgrade one node of a release that is too old and return it. Upgrade it again, then restart all nodes upgraded.
     Refused,
 }
@@ -52,7 +55,9 @@ pub enum Scenario {
 impl Release {
     /// Returns the scenarios that apply to the release.
     pub fn scenarios(&self) -> &'static [Scenario] {
-        if self.rolls {
+        if self.features >= Features::LongTasks {
+            &[Scenario::OldLeader, Scenario::NewLeader, Scenario::Behind, Scenario::Back, Scenario::Backlog]
+        } else if self.rolls {
             &[Scenario::OldLeader, Scenario::NewLeader, Scenario::Behind, Scenario::Back]
         } else {
             &[Scenario::Refused]
@@ -106,6 +111,7 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
             Scenario::NewLeader => rolling(&mut nodes, &mut usage, 0),
             Scenario::Behind => behind(&mut nodes, programs.release),
             Scenario::Back => back(&mut nodes, &mut usage),
+            Scenario::Backlog => backlog::upgrade(&mut nodes),
             Scenario::Refused => refused(&mut nodes, &mut usage),
         })?;
         usage.end()?;

@@ -220,7 +220,7 @@ impl<'a> Nodes<'a> {
     }
 
     /// Runs a command on the machine of a node: with its program, and with the node as the endpoint.
-    fn codeq(&self, place: usize, arguments: &[&str]) -> Result<String> {
+    pub(super) fn codeq(&self, place: usize, arguments: &[&str]) -> Result<String> {
         printed(&mut self.command(place, arguments)).with_context(|| format!("at {}", NAMES[place]))
     }
 

@@ -1,0 +1,140 @@
+//! Fills nodes that have little memory with a backlog, measures their memory and their start, and drains them while
+//! leaders are killed. `docs/internals/faults.md` lists the steps.
+//!
+//! Reading order: `nodes`, `queue` (the clients), `requests`, `ledger` (the check of the order), `middle`. The soak, an
+//! upgrade scenario and the benchmarks use the same clients.
+
+mod ledger;
+mod middle;
+mod nodes;
+mod queue;
+mod requests;
+
+use std::num::NonZeroU64;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use harness::{PATIENCE, is_timed};
+
+pub use crate::backlog::nodes::{Nodes, Start, paged_tasks, wait_until_paged};
+pub use crate::backlog::queue::{Queue, Shape};
+use crate::backlog::requests::{DELAY, DiskFull};
+use crate::cluster::{Cluster, NODES};
+
+const NAME: &str = "backlog";
+
+const TASKS: u64 = 10_000_000;
+
+/// The hard limit of each node's memory.
+pub const MEMORY_BYTES: u64 = 256 << 20;
+
+/// A node with that memory holds fewer saved tasks than this.
+const RESIDENT_TASKS_MAX: u64 = 70_000;
+
+/// The bound on each figure of the whole backlog, as a multiple of that of a tenth.
+const RATIO_MAX: f64 = 1.3;
+
+const FIGURES: [&str; 3] =
+    ["peak memory of the fill, MiB", "memory after a start, MiB", "processor time of a start, s"];
+
+/// The options of a run.
+#[derive(Args)]
+pub struct BacklogOptions {
+    /// Number of tasks.
+    #[arg(long, default_value_t = TASKS, value_parser = clap::value_parser!(u64).range(20_000..))]
+    tasks: u64,
+    /// Number of nodes: 1 or 3.
+    #[arg(long, default_value_t = NODES)]
+    nodes: usize,
+    /// Number of starts whose figures are averaged.
+    #[arg(long, default_value = "5")]
+    starts: NonZeroU64,
+    /// Number of leaders that are killed during the drain.
+    #[arg(long, default_value_t = 5)]
+    kills: u64,
+    /// Take no backup. It needs twice the disk space of a node.
+    #[arg(long)]
+    no_backup: bool,
+    /// Replace no node.
+    #[arg(long)]
+    no_replace: bool,
+    /// Only fill one node, until it has all tasks or reports a full disk, and restart it.
+    #[arg(long, conflicts_with_all = ["nodes", "kills", "no_backup", "no_replace"])]
+    fill_only: bool,
+}
+
+/// Runs the test, and prints each figure at once.
+///
+/// # Errors
+/// Fails if a node exits, or if a task is lost, repeated or out of order. A timed run also checks the ratios.
+pub fn test(codeq: &Path, options: &BacklogOptions) -> Result<()> {
+    run(codeq, options).with_context(|| format!("the nodes' logs are in {}", Cluster::logs(NAME).display()))
+}
+
+fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
+    let mut nodes = Nodes::new(codeq, NAME, if options.fill_only { 1 } else { options.nodes }, MEMORY_BYTES)?;
+    nodes.watches_disk = options.fill_only;
+    // A snapshot reports no progress, so the patience grows with its size.
+    nodes.patience = PATIENCE * u32::try_from(1 + options.tasks / 1_000_000)?;
+    nodes.start()?;
+    let queue = Queue::new(nodes.addrs(), NAME, Shape::half_delayed());
+    let tenth = grow(&mut nodes, &queue, options.tasks / 10, options)?;
+    let whole = grow(&mut nodes, &queue, options.tasks, options)?;
+    let mut grown = Vec::new();
+    for ((name, tenth), whole) in FIGURES.into_iter().zip(tenth).zip(whole) {
+        println!("{name}: {tenth:.2}, then {whole:.2}; ratio {:.2}", whole / tenth);
+        grown.extend((whole > tenth * RATIO_MAX).then_some(name));
+    }
+    if options.fill_only {
+        return Ok(());
+    }
+    nodes.watch("list, read, edit and cancel", &queue, || middle::check(&queue))?;
+    if !options.no_backup {
+        nodes.back_up(&queue)?;
+    }
+    if !options.no_replace && options.nodes == NODES {
+        nodes.replace_follower()?;
+        queue.check_counts()?;
+    }
+    nodes.restart_later(DELAY + Duration::from_secs(3_600))?;
+    for _ in 0..options.kills {
+        nodes.take_and_kill_leader(&queue, options.tasks / (options.kills + 1))?;
+    }
+    let (lost, _) = nodes.watch("drain", &queue, || queue.drain())?;
+    println!("each task was delivered once and in order; {lost} returned after a claim without a response");
+    let is_bounded = is_timed() && options.tasks >= TASKS;
+    ensure!(grown.is_empty() || !is_bounded, "these ratios exceed {RATIO_MAX}: {}", grown.join("; "));
+    Ok(())
+}
+
+/// Fills the queue up to `tasks`, restarts the nodes, and returns the [`FIGURES`].
+fn grow(nodes: &mut Nodes, queue: &Queue, tasks: u64, options: &BacklogOptions) -> Result<[f64; 3]> {
+    let ((), peak_mib) = nodes.watch("fill", queue, || match queue.fill(tasks - queue.created(), None) {
+        Err(error) if options.fill_only && error.is::<DiskFull>() => {
+            println!("{error}");
+            Ok(())
+        }
+        filled => filled,
+    })?;
+    let tasks = queue.created();
+    wait_until_paged(&nodes.addrs(), tasks.saturating_sub(RESIDENT_TASKS_MAX))?;
+    // This start replays a log of any length, so the ratios use the later ones.
+    println!("{tasks} tasks, start after the fill: {}", nodes.restart()?);
+    nodes.save()?;
+    let (mut mib, mut seconds) = (0.0, 0.0);
+    for _ in 0..options.starts.get() {
+        let start = nodes.restart()?;
+        println!("{tasks} tasks, start after a checkpoint: {start}");
+        mib += start.mib;
+        seconds += start.processor_seconds;
+    }
+    queue.check_counts()?;
+    if tasks > RESIDENT_TASKS_MAX {
+        // More than either half, so ready and delayed tasks are both on disk.
+        wait_until_paged(&nodes.addrs(), tasks / 4 * 3)?;
+    }
+    let starts = options.starts.get() as f64;
+    Ok([peak_mib, mib / starts, seconds / starts])
+}

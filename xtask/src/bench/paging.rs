@@ -1,0 +1,143 @@
+//! What a backlog on disk costs its own workers, and the clients of other queues.
+
+use std::fmt::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use system_tests::backlog::{MEMORY_BYTES, Nodes, Queue, Shape, paged_tasks, wait_until_paged};
+use system_tests::cluster::NODES;
+
+use crate::bench::load::{median, thousands};
+use crate::bench::probe::{Waits, beside};
+use crate::bench::setup::{Bench, WAITING_PAYLOAD_BYTES, note};
+
+/// With [`AMPLE_BYTES`], this many tasks stay in memory until a restart, and are on disk after it.
+const TASKS: u64 = 200_000;
+const AMPLE_BYTES: u64 = 2 << 30;
+
+/// The length of a fill or a drain at a fixed rate.
+const PHASE: Duration = Duration::from_secs(10);
+
+#[derive(Args)]
+pub(super) struct Sizes {
+    /// Number of tasks for `waiting` (default: 10 million), `drain` and `other-queue` (200,000). `drain` needs 140,000
+    /// to 250,000.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) tasks: Option<u64>,
+    /// Number of nodes for `drain` (default: 1) and `other-queue` (3).
+    #[arg(long)]
+    nodes: Option<usize>,
+    /// Number of rounds for `drain` and `other-queue`.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: u16,
+    /// Tasks per second for `other-queue`.
+    #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(100..))]
+    rate: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    Memory,
+    Disk,
+}
+
+/// Drains the same number of saved tasks from memory and from disk, in alternating runs.
+pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
+    let (tasks, count) = (sizes.tasks.unwrap_or(TASKS), sizes.nodes.unwrap_or(1));
+    let rate = |source: Source| -> Result<f64> {
+        let mut nodes = Nodes::new(&bench.codeq, "bench-drain", count, AMPLE_BYTES)?;
+        // Otherwise only the restarted nodes would check all their rows during the drain.
+        nodes.options.push("--storage-scrub-interval=0");
+        nodes.start()?;
+        let queue = Queue::new(nodes.addrs(), "long", Shape::plain(WAITING_PAYLOAD_BYTES, 1_000));
+        queue.fill(tasks, None)?;
+        nodes.save()?;
+        if source == Source::Disk {
+            nodes.restart()?;
+            wait_until_paged(&nodes.addrs(), tasks / 10 * 9)?;
+        } else {
+            ensure!(paged_tasks(nodes.addrs()[0])? == 0, "{tasks} tasks do not stay in memory; lower --tasks");
+        }
+        let begun = Instant::now();
+        let rate = queue.take(tasks, None)? as f64 / begun.elapsed().as_secs_f64();
+        note(&format!("drain: {source:?}, {rate:.0} tasks/s"));
+        Ok(rate)
+    };
+    let (ratio, rows) = bench.rounds("drain", sizes.rounds.into(), |_| {
+        let (memory, disk) = (rate(Source::Memory)?, rate(Source::Disk)?);
+        let [first, second] = [memory, disk].map(|rate| thousands(rate as u64));
+        Ok((disk / memory, format!("{first} | {second} | {:.2}", disk / memory)))
+    })?;
+    Ok(format!(
+        "### Draining from disk\n\n\
+         Workers claim and complete {} saved tasks of {count} node(s), 100 at a time. The operating system has the \
+         file in its cache.\nMedian ratio: **{ratio:.2}** (target: at least 0.7).\n\n\
+         | round | from memory, tasks/s | from disk, tasks/s | ratio |\n|--:|--:|--:|--:|\n{rows}",
+        thousands(tasks),
+    ))
+}
+
+/// Measures the requests of other queues beside a long queue and beside a short one, in alternating runs.
+pub(super) fn other_queue(bench: &Bench, sizes: &Sizes) -> Result<String> {
+    let (tasks, count, rate) = (sizes.tasks.unwrap_or(TASKS), sizes.nodes.unwrap_or(NODES), sizes.rate);
+    let start = |name: &str| -> Result<(Nodes, Queue)> {
+        let mut nodes = Nodes::new(&bench.codeq, name, count, MEMORY_BYTES)?;
+        nodes.start()?;
+        let queue = Queue::new(nodes.addrs(), name, Shape::plain(WAITING_PAYLOAD_BYTES, 100));
+        Ok((nodes, queue))
+    };
+    let (short, long) = (start("bench-short")?, start("bench-long")?);
+    note(&format!("other queue: creating {tasks} tasks"));
+    long.1.fill(tasks, None)?;
+    long.0.save()?;
+    wait_until_paged(&long.0.addrs(), tasks / 2)?;
+    let seconds = bench.duration(PHASE).as_secs();
+    let (mut ratios, mut rows) = ([Vec::new(), Vec::new()], String::new());
+    for round in 1..=if bench.quick { 1 } else { sizes.rounds } {
+        let of_short = fill_and_drain(&short, Turns { count: seconds, tasks: rate, rate })?;
+        let of_long = fill_and_drain(&long, Turns { count: 1, tasks: seconds * rate, rate })?;
+        for (place, phase) in ["fill", "drain"].into_iter().enumerate() {
+            let (short, long) = (of_short[place].ms(99), of_long[place].ms(99));
+            let row = format!("| {round} | {phase} | {short:.1} | {long:.1} | {:.2} |", long / short);
+            note(&row);
+            writeln!(rows, "{row}")?;
+            ratios[place].push(long / short);
+        }
+    }
+    let [fill, drain] = ratios.map(median);
+    Ok(format!(
+        "### Other queues beside a backlog\n\n\
+         The p99 of creations in other queues, on {count} node(s) with 256 MiB each, while one queue is filled and \
+         drained at {} tasks/s for {seconds} s each.\nThe long queue never has fewer than {} tasks. The short one \
+         alternates between fill and drain every second.\n\
+         Median ratios: **{fill:.2}** during the fill and **{drain:.2}** during the drain (target: at most 2).\n\n\
+         | round | during the | short queue, ms | long queue, ms | ratio |\n|--:|---|--:|--:|--:|\n{rows}",
+        thousands(rate),
+        thousands(tasks),
+    ))
+}
+
+/// Each turn creates `tasks` and then completes as many, at `rate` per second.
+#[derive(Clone, Copy)]
+struct Turns {
+    count: u64,
+    tasks: u64,
+    rate: u64,
+}
+
+/// Returns the waits of another client during the fills and during the drains.
+fn fill_and_drain((nodes, queue): &(Nodes, Queue), Turns { count, tasks, rate }: Turns) -> Result<[Waits; 2]> {
+    // A follower adds a hop, so both clusters are measured at their leaders.
+    let servers = [nodes.addrs()[nodes.leader()?]];
+    let (mut fills, mut drains, begun) = (Waits::default(), Waits::default(), Instant::now());
+    for _ in 0..count {
+        fills.merge(beside(&servers, || queue.fill(tasks, Some(rate)))?.1);
+        drains.merge(beside(&servers, || queue.take(tasks, Some(rate)))?.1);
+    }
+    let reached = (2 * count * tasks) as f64 / begun.elapsed().as_secs_f64();
+    note(&format!("other queue: the load reached {reached:.0} of {rate} tasks/s"));
+    // The last checkpoint must not disturb the other cluster.
+    nodes.save()?;
+    Ok([fills, drains])
+}
