@@ -1,9 +1,12 @@
 //! Keeps the reserves of accepted tasks current, makes the shards conserve while there is pressure, and lets them
 //! page when a backlog grows.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use cluster::Freshness;
+use observe::metrics::Metrics;
 use queue::admission::ShardUsage;
 use service::shards::Shards;
 use service::{operations, queries};
@@ -19,13 +22,14 @@ const CONSERVING_TASKS_MIN: u64 = 1_000;
 
 pub(super) struct PressureWatch {
     shards: Shards,
+    metrics: Arc<Metrics>,
     /// The last reading of each shard.
     usage: Vec<ShardUsage>,
 }
 
 impl PressureWatch {
-    pub(super) fn new(shards: Shards) -> PressureWatch {
-        PressureWatch { usage: shards.all().map(|_| ShardUsage::default()).collect(), shards }
+    pub(super) fn new(shards: Shards, metrics: Arc<Metrics>) -> PressureWatch {
+        PressureWatch { usage: shards.all().map(|_| ShardUsage::default()).collect(), shards, metrics }
     }
 
     /// Returns whether the usage has changed.
@@ -39,6 +43,7 @@ impl PressureWatch {
             }
         }
         shards.admission().set_usage(self.usage.clone());
+        self.metrics.tasks_paged.store(self.usage.iter().map(|usage| usage.paged_tasks).sum(), Relaxed);
         let live_tasks: u64 = self.usage.iter().map(|usage| usage.live_tasks).sum();
         let conserves = live_tasks >= CONSERVING_TASKS_MIN && shards.admission().pressure().is_some();
         for shard in shards.led().filter(|shard| self.usage[usize::from(shard.0)].is_conserving != conserves) {

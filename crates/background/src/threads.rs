@@ -75,7 +75,7 @@ impl Background {
             .with(ScheduleSteps::new(shards.clone(), signals.schedules.clone(), metrics.clone()))
             .with(Outbox::new(shards.clone(), signals.outbox.clone()))
             .with(BatchWaking::new(shards.clone(), signals.batches.clone(), metrics.clone()))
-            .with(PressureWatch::new(shards.clone()))
+            .with(PressureWatch::new(shards.clone(), metrics.clone()))
             .with(SessionWatch::new(shards.clone(), settings.limits.memory_budget, metrics.clone()))
             .with(BatchReview::new(shards.clone()));
         let courier = Arc::new(Courier {

@@ -4,7 +4,7 @@ use crate::features::list::Features;
 use crate::format::codec;
 use crate::rules::lease::leased_slot;
 use crate::rules::limits::queue_refusal;
-use crate::state::paging::REDRIVABLE_BYTES;
+use crate::state::paging::{REDRIVABLE_BYTES, Scope};
 use crate::task::store::TaskStore;
 use crate::types::admission::{
     Demand, Footprint, Occupant, Pressure, ShardUsage, Shortage, Storage, TASK_BYTES, admit,
@@ -80,6 +80,8 @@ impl Capacity<'_> {
                 self.features.schedules.adds_nothing(set)
             }
             Op::SetOwned(owned) => owned.schedules.iter().all(|(_, set)| self.features.schedules.adds_nothing(set)),
+            // Admission fetches no task, so it assumes that the payload grows.
+            Op::Edit(edit) | Op::Rewrite(edit) if !self.store.knows(edit.task.0, Scope::Live) => false,
             Op::Edit(edit) | Op::Rewrite(edit) => self.store.live(edit.tenant, edit.task).is_none_or(|slot| {
                 edit.payload.unwrap_or_default().len() <= self.store.tasks().get(slot).payload.len()
             }),

@@ -41,6 +41,8 @@ pub(crate) struct Paging {
     pub(crate) searched: BTreeMap<u64, Scope>,
     /// The sequences whose heads must grow to their targets.
     pub(crate) short: BTreeSet<Sequence>,
+    /// The sequences for which the next entry has waited.
+    pub(crate) awaited: BTreeSet<Sequence>,
     pub(crate) wants_expiries: bool,
     /// The schedule clock of the entry that waits.
     pub(crate) horizon: Option<ScheduleTime>,

@@ -17,6 +17,7 @@ impl TaskStore {
     pub(crate) fn begin_entry(&mut self, entry: &EntryInfo) {
         self.entry = *entry;
         self.paging.horizon = None;
+        self.paging.awaited.clear();
         self.terms.note(entry.index, entry.term);
         self.originator = Originator::SYSTEM;
         self.counts = EntryCounts::default();

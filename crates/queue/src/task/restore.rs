@@ -83,7 +83,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         let mut row = row.reader();
         store.ended.slices.push(Slice {
             number: u32::try_from(key).map_err(|_| Malformed)?,
-            table: row.narrow()?,
+            table: Some(row.narrow()?).filter(|table| [COMPLETED, FAILED, DEAD].contains(table)).ok_or(Malformed)?,
             closes: ScheduleTime(row.number()?),
             last_keyed: row.maybe_number()?.map(LeaseTime),
             drops: row.added_number()?.map(ScheduleTime),

@@ -205,6 +205,7 @@ impl TaskStore {
         let frozen = self.saves.frozen.take().expect("a save is in progress");
         self.saves.dropping.clear();
         self.paging.on_saved();
+        self.age_sweep();
         let evicted = self.evict_payloads(&frozen.payloads);
         let outdated = std::mem::take(&mut self.saves.outdating);
         (std::mem::take(&mut self.ended.saving), outdated, evicted, frozen)

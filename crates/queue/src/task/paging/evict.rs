@@ -10,6 +10,9 @@ use crate::task::store::TaskStore;
 /// Number of tasks that a sweep examines in a turn. It exceeds the rows that a turn can fetch and save.
 const SWEPT_PER_TURN: usize = 4_096;
 
+/// Each save reduces the allowance for kept tasks by one part in this number.
+const SAVES_PER_SWEEP: u64 = 1_024;
+
 impl TaskStore {
     /// Returns the number of tasks that each sequence keeps in memory.
     pub(super) fn shortest_head(&self) -> usize {
@@ -31,6 +34,12 @@ impl TaskStore {
     pub(in crate::task) fn is_crowded(&self) -> bool {
         self.paging_head.is_some()
             && self.resident_bytes().saturating_sub(self.paging.kept_bytes) > self.paging.bytes_max
+    }
+
+    /// Lowers the allowance for the tasks that the last sweep had to keep: others may have replaced them since.
+    pub(in crate::task) fn age_sweep(&mut self) {
+        let kept = self.paging.kept_bytes;
+        self.paging.kept_bytes = self.resident_bytes().min(kept - kept / SAVES_PER_SWEEP);
     }
 
     pub(super) fn wants_to_evict(&self) -> bool {
@@ -92,7 +101,9 @@ impl TaskStore {
     /// Returns whether a position is behind the head of its sequence. A sweep gives each head its length once.
     fn is_behind_head(&mut self, sequence: Sequence, position: Position, sweep: &mut Sweep) -> bool {
         let shortest = self.shortest_head();
-        if self.tasks.queue(sequence.queue).waiting(sequence.order) <= shortest as u64 {
+        // A sequence that was fetched to its end has no window whose target could protect it.
+        let is_needed = self.paging.awaited.contains(&sequence) && self.window(sequence).is_none();
+        if is_needed || self.tasks.queue(sequence.queue).waiting(sequence.order) <= shortest as u64 {
             return false;
         }
         if sweep.trimmed.insert(sequence) || self.window_mut(sequence).head == 0 {

@@ -64,11 +64,15 @@ impl TaskStore {
 
     /// Ends a fetch.
     pub(crate) fn load(&mut self, found: Found) -> Result<(), Unreadable> {
-        let Found { live, ended, searched, walks, mut damage, .. } = found;
+        let Found { live, ended, mut searched, mut walks, mut damage, .. } = found;
         for (queue, task) in live {
             let key = task.key;
             if !self.overrides_rows(key) && self.load_live(&queue, task).is_none() {
                 damage = Some(invalid_row(LIVE, key));
+                // No entry may be applied as if this task did not exist.
+                searched.retain(|(other, _)| *other != key);
+                walks.clear();
+                self.paging.short.clear();
             }
         }
         for (key, place) in ended {

@@ -64,7 +64,7 @@ impl TaskStore {
     }
 
     /// Returns whether memory has a task, or shows that the scope has no such task.
-    pub(super) fn knows(&self, key: u64, scope: Scope) -> bool {
+    pub(crate) fn knows(&self, key: u64, scope: Scope) -> bool {
         !self.has_paged(scope) || self.overrides_rows(key) || self.paging.searched.get(&key) >= Some(&scope)
     }
 
@@ -141,6 +141,7 @@ impl TaskStore {
             if !is_enough || (window.head < window.target * 2 / 3 && !window.is_damaged) {
                 self.paging.short.insert(*sequence);
             }
+            self.paging.awaited.extend((!is_enough).then_some(*sequence));
             is_ready &= is_enough;
         }
         is_ready
