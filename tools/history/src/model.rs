@@ -149,7 +149,7 @@ impl Model {
                 self.is_conserving = *begins;
                 Ok(Answer::Done)
             }
-            Call::SetStorageQuota | Call::Declare => Ok(Answer::Done),
+            Call::SetStorageQuota | Call::AllowPaging | Call::Declare => Ok(Answer::Done),
             Call::ForgetSessions { idle_since, keep } => Ok(self.forget_sessions(*idle_since, *keep)),
             Call::Read { tenant, task, .. } => Ok(match self.view(*task).filter(|view| view.tenant == *tenant) {
                 Some(view) => Answer::Found(Box::new(view)),

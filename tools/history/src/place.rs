@@ -246,6 +246,7 @@ fn is_the_servers(call: &[u8]) -> bool {
             | Call::ResetTime
             | Call::Conserve(_)
             | Call::SetStorageQuota
+            | Call::AllowPaging
             | Call::Declare
             | Call::ForgetSessions { .. }
             | Call::BulkStep(_)

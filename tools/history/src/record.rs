@@ -369,6 +369,8 @@ pub enum Call {
     Conserve(bool),
     /// Change a quota of stored bytes, which refuses operations only before the log. There is no `op` line.
     SetStorageQuota,
+    /// Let replicas keep tasks only on disk. No answer depends on it, and there is no `op` line.
+    AllowPaging,
     /// Decide which list of schedules an owner may set. It changes no schedule, and there is no `op` line.
     Declare,
     /// Remove the producer sessions that have been idle longest. There is no `op` line.

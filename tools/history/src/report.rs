@@ -130,6 +130,7 @@ fn task_of(call: &Call) -> Option<Task> {
         | Call::ResetTime
         | Call::Conserve(_)
         | Call::SetStorageQuota
+        | Call::AllowPaging
         | Call::Declare
         | Call::ForgetSessions { .. }
         | Call::Stats { .. }

@@ -37,6 +37,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
         Op::ResetTime => Call::ResetTime,
         Op::Conserve(begins) => Call::Conserve(*begins),
         Op::SetStorageQuota { .. } => Call::SetStorageQuota,
+        Op::AllowPaging { .. } => Call::AllowPaging,
         Op::Callback(callback) => Call::Callback(callback.translate(names)),
         Op::Schedule(schedule) => Call::Schedule(Box::new(schedule.translate(names))),
         Op::Batch(batch) => Call::Batch(Box::new(batch.translate(names))),
