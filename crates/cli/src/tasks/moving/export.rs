@@ -170,7 +170,8 @@ impl Export<'_> {
         if live_tasks(queue) == 0 {
             return Ok(0);
         }
-        QueueExport::new(self.client, file, name, self.args.force).run().await
+        let directory = self.args.file.with_file_name(".");
+        QueueExport::new(self.client, file, &directory, name, self.args.force)?.run().await
     }
 
     /// Fails if a task was created or claimed since `before` was read. The move would lose it or run it twice.

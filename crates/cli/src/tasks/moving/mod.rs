@@ -3,6 +3,7 @@
 //! `file` defines the lines of the file. The export decides everything: `queue_export` the order of the tasks, and
 //! `source_task` their fields. The import sends the lines in their order.
 
+mod disk_set;
 mod export;
 mod file;
 mod import;

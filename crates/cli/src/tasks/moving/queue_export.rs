@@ -8,7 +8,8 @@
 //!    tasks of its key therefore get the same due time. Tasks with equal due times become ready in the order of their
 //!    creation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::path::Path;
 
 use anyhow::anyhow;
 use api::time::Time;
@@ -18,6 +19,7 @@ use client::{AnyRequest, Client, path_segment};
 
 use crate::output;
 use crate::tasks::call::CommandError;
+use crate::tasks::moving::disk_set::DiskSet;
 use crate::tasks::moving::file::{Line, Writer};
 use crate::tasks::moving::source_task::{creation, obstacles, own_key};
 use crate::tasks::pages::Pages;
@@ -31,25 +33,32 @@ pub(super) struct QueueExport<'a> {
     /// Whether tasks with properties that cannot move are exported without them.
     force: bool,
     /// The ids of the tasks so far.
-    seen: BTreeSet<String>,
+    seen: DiskSet<'a>,
     written: u64,
-    idempotency_keys: BTreeSet<String>,
+    idempotency_keys: DiskSet<'a>,
     /// The ordering keys that a retry holds up, with its due time.
     held_until: BTreeMap<String, Time>,
 }
 
 impl<'a> QueueExport<'a> {
-    pub(super) fn new(client: &'a Client, file: &'a mut Writer, queue: &'a str, force: bool) -> QueueExport<'a> {
-        QueueExport {
+    /// `directory` gets the temporary files.
+    pub(super) fn new(
+        client: &'a Client,
+        file: &'a mut Writer,
+        directory: &'a Path,
+        queue: &'a str,
+        force: bool,
+    ) -> anyhow::Result<QueueExport<'a>> {
+        Ok(QueueExport {
             client,
             file,
             queue,
             force,
-            seen: BTreeSet::new(),
+            seen: DiskSet::new(directory)?,
             written: 0,
-            idempotency_keys: BTreeSet::new(),
+            idempotency_keys: DiskSet::new(directory)?,
             held_until: BTreeMap::new(),
-        }
+        })
     }
 
     /// Writes the tasks, and returns their number.
@@ -67,7 +76,7 @@ impl<'a> QueueExport<'a> {
         if !oldest.is_empty() {
             self.write_all("READY", "created", |_| true).await?;
         }
-        if live_tasks(&read_queue(self.client, self.queue).await?) > self.seen.len() as u64 {
+        if live_tasks(&read_queue(self.client, self.queue).await?) > self.seen.count() {
             return Err(has_changed(self.queue));
         }
         Ok(self.written)
@@ -100,7 +109,7 @@ impl<'a> QueueExport<'a> {
         let mut pages = self.pages(state, order, "payload");
         while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
             for source in tasks.iter().filter(|source| is_wanted(source)) {
-                if self.seen.insert(source.task().id.as_str().into()) {
+                if self.seen.insert(source.task().id.as_str())? {
                     self.write(source)?;
                 }
             }
@@ -121,7 +130,10 @@ impl<'a> QueueExport<'a> {
         }
         let mut key = own_key(source);
         // A key can be used again after its window. The import would take the second task for a repetition.
-        if key.take_if(|key| !self.idempotency_keys.insert(key.clone())).is_some() {
+        if let Some(own) = &key
+            && !self.idempotency_keys.insert(own)?
+        {
+            key = None;
             output::note(&format!("warning: {name} moves without its idempotency key, which another task has too"));
         }
         let run_at = self.due_time(source);
