@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use server::offline::NewFile;
@@ -46,7 +47,7 @@ fn bundle(args: &BundleArgs) -> ExitCode {
         Ok(file) => file,
         Err(error) => return failed(&error.to_string()),
     };
-    match args.endpoint.download("/cluster/debug-bundle", &mut file) {
+    match args.endpoint.download("/cluster/debug-bundle", &mut file, Duration::ZERO) {
         Ok(response) if response.status == 200 => {}
         Ok(response) => return report_refusal(&response),
         Err(error) => return report_failure(&error),

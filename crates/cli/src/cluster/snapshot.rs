@@ -111,7 +111,7 @@ fn save(args: &SaveArgs) -> ExitCode {
         Err(error) => return failed(&error.to_string()),
     };
     let endpoint = if args.local { &args.endpoint.in_order() } else { &args.endpoint };
-    match endpoint.download(path, &mut file) {
+    match endpoint.download(path, &mut file, time_for(stored_bytes(endpoint).unwrap_or(0))) {
         Ok(response) if response.status == 200 => {}
         Ok(response) => return report_refusal(&response),
         Err(error) => return report_failure(&error),
@@ -125,6 +125,20 @@ fn save(args: &SaveArgs) -> ExitCode {
         }
         Err(error) => failed(&error),
     }
+}
+
+/// Slowest rate at which a cluster prepares or restores a backup. Both read all rows several times.
+const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
+
+/// Returns the time that a backup or a restore of this size may take beyond that of an empty one.
+fn time_for(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
+}
+
+/// Returns the size of the checkpoints of the member that has most, if a server reports it.
+fn stored_bytes(endpoint: &EndpointArgs) -> Option<u64> {
+    let members: serde_json::Value = serde_json::from_str(&endpoint.get("/cluster/nodes").ok()?.body).ok()?;
+    members["nodes"].as_array()?.iter().filter_map(|node| node["storage"]["bytes"].as_u64()).max()
 }
 
 /// Warns if the batches in a backup may not continue after a restore.
@@ -243,7 +257,7 @@ struct ClusterStatus {
     cluster_id: Option<String>,
 }
 
-/// Time limit for the server to distribute a backup to all voters.
+/// Time limit for the server to distribute a backup to all voters, in addition to the time for its size.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 fn restore_online(args: &RestoreArgs) -> ExitCode {
@@ -266,7 +280,8 @@ fn restore_online(args: &RestoreArgs) -> ExitCode {
     };
     let _notice =
         Notice::new("if the server has the whole file, it still restores it; check with codeq cluster events".into());
-    match args.endpoint.upload(&format!("/cluster/snapshot?confirm={cluster}"), &args.file, RESTORE_TIMEOUT) {
+    let longest = RESTORE_TIMEOUT + time_for(manifest.groups.iter().map(|group| group.bytes).sum());
+    match args.endpoint.upload(&format!("/cluster/snapshot?confirm={cluster}"), &args.file, longest) {
         Ok(response) if response.status == 200 => {
             output::data(&format!("restored {}, into cluster {cluster}", summary(&manifest)));
             warn_unless_consistent(&args.file);

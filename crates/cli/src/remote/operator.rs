@@ -12,7 +12,7 @@ use crate::remote::file_body::FileBody;
 use crate::remote::response::Response;
 use crate::runtime::block_on;
 
-/// Time limit for the first byte of a backup, because the server copies its data first.
+/// Time limit for each piece of a download.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl EndpointArgs {
@@ -35,14 +35,14 @@ impl EndpointArgs {
     }
 
     /// Writes the response body of the first reachable server to `to`. Returns the body of an error response in the
-    /// answer.
+    /// answer. `extra` is added to the time limit for the first byte.
     ///
     /// # Errors
     /// No server is reachable, or the body is incomplete or cannot be written.
-    pub(crate) fn download(&self, path: &str, to: &mut dyn Write) -> Result<Response> {
+    pub(crate) fn download(&self, path: &str, to: &mut dyn Write, extra: Duration) -> Result<Response> {
         let (client, longest) = (self.operator()?, self.timeout.max(DOWNLOAD_TIMEOUT));
         block_on(async {
-            let mut pieces = client.stream(AnyRequest::get(path).waiting(longest - self.timeout)).await?;
+            let mut pieces = client.stream(AnyRequest::get(path).waiting(longest - self.timeout + extra)).await?;
             if pieces.status != 200 {
                 return Ok(pieces.whole().await?.into());
             }

@@ -26,8 +26,11 @@ use crate::state::State;
 /// Bytes in one request.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Longest time for an answer. The member answers the last piece of a part after it has loaded the whole part.
+/// Longest time for an answer, apart from the time to verify a part.
 const ANSWER_MAX: Duration = Duration::from_secs(600);
+
+/// Slowest rate at which the member verifies a part before it answers the last piece.
+const VERIFIED_BYTES_PER_SECOND_MIN: u64 = 2 << 20;
 
 /// Longest time for a member that lags behind to apply the entry that starts the restore.
 const NEWS_MAX: Duration = Duration::from_secs(10);
@@ -57,7 +60,7 @@ pub(crate) async fn send<S: StateMachine>(
             let mut body = Vec::with_capacity(read + 96);
             put(&piece, &mut body);
             let answer = link.request(RequestKind::Stage, body).ok_or("the member cannot be reached")?;
-            let answer = timeout(ANSWER_MAX, answer).await.map_err(|_| "the member did not answer in time")?;
+            let answer = timeout(answer_max(&piece), answer).await.map_err(|_| "the member did not answer in time")?;
             let answer = answer.map_err(|_| "the connection was lost")?;
             match read_progress(&answer).map_err(|Malformed| "the member sent an invalid answer")? {
                 StagingProgress::Received(received) if received <= part.length => offset = received,
@@ -68,6 +71,12 @@ pub(crate) async fn send<S: StateMachine>(
         }
     }
     Ok(())
+}
+
+/// Returns the longest time for the answer to a piece.
+fn answer_max(piece: &Piece<'_>) -> Duration {
+    let is_last = piece.offset + piece.bytes.len() as u64 >= piece.length;
+    ANSWER_MAX + Duration::from_secs(if is_last { piece.length / VERIFIED_BYTES_PER_SECOND_MIN } else { 0 })
 }
 
 /// Stages a piece after this node has applied the start of the restore.
@@ -160,6 +169,13 @@ fn read_progress(body: &[u8]) -> Result<StagingProgress, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_last_piece_gets_time_for_the_size_of_its_part() {
+        let (id, length) = (RestoreId { begun: Index(7), incarnation: Incarnation(9) }, 20 << 30);
+        let piece = |offset| Piece { id, shard: ShardId(0), length, sha256: [5; 32], offset, bytes: b"abc" };
+        assert_eq!([length - 4, length - 3].map(|offset| answer_max(&piece(offset)).as_secs()), [600, 10_840]);
+    }
 
     #[test]
     fn pieces_and_their_answers_decode() {
