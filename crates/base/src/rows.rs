@@ -70,7 +70,7 @@ pub struct Excerpt<'a> {
 }
 
 impl<'a> Excerpt<'a> {
-    /// Parses a term of an index. `None` if it is the name of a column.
+    /// Parses a term of an index. `None` if it is another kind of [`IndexTerm`].
     pub fn parse(term: &'a str) -> Option<Excerpt<'a>> {
         let (column, rest) = term.split_once(": ")?;
         let (length, marker) = rest.split_once(" after ")?;
@@ -85,7 +85,83 @@ impl<'a> Excerpt<'a> {
     }
 }
 
+/// A value that an [`Index`] takes from a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IndexTerm<'a> {
+    /// The column with this name.
+    Column(&'a str),
+    /// A part of a text.
+    Excerpt(Excerpt<'a>),
+    /// The digits with which an excerpt begins, as a number up to `i64::MAX`, or null without a digit. It is written as
+    /// `COLUMN: number after MARKER`, and stands in both [`Index::order`] and [`Index::present`].
+    Number(Excerpt<'a>),
+}
+
+/// The number of digits of `u64::MAX`.
+const DIGITS_MAX: usize = 20;
+
+impl<'a> IndexTerm<'a> {
+    /// Parses a term in the definition of an index.
+    pub fn parse(term: &'a str) -> IndexTerm<'a> {
+        match (Excerpt::parse(term), term.split_once(": number after ")) {
+            (Some(excerpt), _) => IndexTerm::Excerpt(excerpt),
+            (None, Some((column, marker))) => IndexTerm::Number(Excerpt { column, marker, length: DIGITS_MAX }),
+            (None, None) => IndexTerm::Column(term),
+        }
+    }
+
+    /// Returns the name of the column that the term reads.
+    pub fn column(self) -> &'a str {
+        match self {
+            IndexTerm::Column(column) => column,
+            IndexTerm::Excerpt(excerpt) | IndexTerm::Number(excerpt) => excerpt.column,
+        }
+    }
+
+    /// Returns the term's value for a value of its column.
+    pub fn of(self, value: Value<'_>) -> Value<'_> {
+        match self {
+            IndexTerm::Column(_) => value,
+            IndexTerm::Excerpt(excerpt) => excerpt.of(value),
+            IndexTerm::Number(excerpt) => {
+                let Value::Text(text) = excerpt.of(value) else { return Value::Null };
+                let digits = &text[..text.bytes().take_while(u8::is_ascii_digit).count()];
+                if digits.is_empty() { Value::Null } else { Value::Int(digits.parse().unwrap_or(i64::MAX)) }
+            }
+        }
+    }
+}
+
+/// An [`IndexTerm`] with the position of its column.
+#[derive(Clone, Copy, Debug)]
+pub struct BoundTerm {
+    term: IndexTerm<'static>,
+    place: usize,
+}
+
+impl BoundTerm {
+    /// Returns the term's value in a row.
+    pub fn of(self, row: Row<'_>) -> Value<'_> {
+        let mut values = row.reader();
+        self.term.of(std::iter::from_fn(|| values.value().ok()).nth(self.place).unwrap_or(Value::Null))
+    }
+
+    /// Returns the term's value in a row, if that is a number.
+    pub fn number(self, row: Row<'_>) -> Option<i64> {
+        if let Value::Int(number) = self.of(row) { Some(number) } else { None }
+    }
+}
+
 impl Table {
+    /// Prepares a term of an index for the rows of this table.
+    ///
+    /// # Panics
+    /// The term's column does not exist.
+    pub fn term(&self, term: &'static str) -> BoundTerm {
+        let term = IndexTerm::parse(term);
+        BoundTerm { term, place: self.column(term.column()) }
+    }
+
     /// Returns the number of columns in the first version of the table. Added columns follow them.
     pub fn original_columns(&self) -> usize {
         self.columns.iter().position(Column::is_added).unwrap_or(self.columns.len())
@@ -129,8 +205,8 @@ pub struct Schema {
     pub views: &'static [View],
 }
 
-/// A value of a row.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// A value of a row. Values have the same order as in SQLite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Value<'a> {
     /// SQL null.
     Null,

@@ -6,8 +6,8 @@ use std::ops::ControlFlow;
 
 use crate::codec::{Malformed, Reader, Write};
 use crate::rows::{
-    Change, Changes, Excerpt, Projection, Row, RowSource, RowView, RowWriter, Scan, Schema, Table, TableId, Unreadable,
-    Value,
+    Change, Changes, IndexRange, IndexTerm, Projection, Row, RowLookup, RowSource, RowView, RowVisitor, RowWriter,
+    Scan, Schema, Table, TableId, Unreadable, Value,
 };
 
 /// Rows by table, slice and key.
@@ -112,7 +112,7 @@ impl RowSource for RowStore {
     }
 }
 
-/// A view of rows in memory, which do not change while it exists. Rows can be found only by key.
+/// A view of rows in memory, which do not change while it exists. It has no indexes: a walk reads all rows.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreLook<'a> {
     /// The rows.
@@ -139,16 +139,16 @@ impl StoreLook<'_> {
         if let Some((index, group)) = scan.index {
             let index = &table.indexes[index];
             let mut expected = group.reader();
-            let value_of = |term: &str| match Excerpt::parse(term) {
-                Some(excerpt) => excerpt.of(values[table.column(excerpt.column)]),
-                None => values[table.column(term)],
+            let value_of = |term: &str| {
+                let term = IndexTerm::parse(term);
+                term.of(values[table.column(term.column())])
             };
             let same = |term: &&str| value_of(term) == expected.value().expect("as long as the group");
             let is_there = |term: &str| value_of(term) != Value::Null;
             if !index.group.iter().all(same) || !index.present.is_none_or(is_there) {
                 return None;
             }
-            if let Some(Value::Int(number)) = index.order.map(|name| values[table.column(name)]) {
+            if let Some(Value::Int(number)) = index.order.map(value_of) {
                 order = number;
             }
         }
@@ -165,6 +165,40 @@ impl StoreLook<'_> {
             }
         }
         Some(order)
+    }
+}
+
+impl RowLookup for StoreLook<'_> {
+    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Row<'_>>, Unreadable> {
+        Ok(self.store.0.get(&(table, slice, key)).map(|row| Row(row)))
+    }
+
+    fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), Unreadable> {
+        let table = self.table(range.table);
+        let index = &table.indexes[range.index];
+        let group: Vec<_> = index.group.iter().copied().map(|term| table.term(term)).collect();
+        let [order, present] = [index.order, index.present].map(|term| term.map(|term| table.term(term)));
+        let mut entries = Vec::new();
+        for ((_, _, key), bytes) in self.store.0.range((range.table, 0, i64::MIN)..=(range.table, 0, i64::MAX)) {
+            let row = Row(bytes);
+            let is_in_group = group.iter().zip(range.group).all(|(term, value)| term.of(row) == *value);
+            if !is_in_group || present.is_some_and(|term| term.of(row) == Value::Null) {
+                continue;
+            }
+            let position = (order.and_then(|term| term.number(row)).unwrap_or(0), *key);
+            if Some(position) > range.after {
+                let rest: Vec<_> = group[range.group.len()..].iter().map(|term| term.of(row)).collect();
+                entries.push((rest, position, bytes));
+            }
+        }
+        entries.sort_unstable();
+        for (_, (order, key), bytes) in entries {
+            let refused = |Malformed| Unreadable(format!("row {key} of table {} cannot be decoded", table.name));
+            if visit(order, key, Row(bytes)).map_err(refused)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod grown;
 mod look;
+mod lookup;
 mod support;
 
 use base::Index;

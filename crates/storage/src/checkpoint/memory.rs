@@ -5,7 +5,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use base::codec::{Malformed, Reader, Write};
-use base::rows::{Changes, Row, RowSource, RowView, Scan, Schema, TableId, Unreadable};
+use base::rows::{
+    Changes, IndexRange, Row, RowLookup, RowSource, RowView, RowVisitor, Scan, Schema, TableId, Unreadable,
+};
 use base::rowstore::{RowStore, StoreLook};
 use base::{Index, Term};
 
@@ -115,6 +117,14 @@ impl RowReader for MemoryReader {
     fn end(&mut self) -> Result<(), StorageError> {
         self.look = Arc::default();
         Ok(())
+    }
+
+    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Vec<u8>>, StorageError> {
+        self.row(table, slice, key)
+    }
+
+    fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+        self.look().walk(range, visit).map_err(|Unreadable(what)| StorageError::damaged(NAME, None, what))
     }
 
     fn find(&mut self, table: TableId, key: i64) -> Result<Option<StoredRow>, StorageError> {

@@ -4,6 +4,7 @@
 //! One transaction writes the changed rows and the index, so a crash leaves either the old or the new checkpoint. Every
 //! row has a checksum over its key and values. A row with a wrong checksum is damage.
 
+mod fetch;
 mod memory;
 mod snapshot;
 mod sqlite;
@@ -11,7 +12,7 @@ mod sqlite;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::rows::{Changes, RowSource, RowView, TableId};
+use base::rows::{Changes, IndexRange, RowSource, RowView, RowVisitor, TableId};
 use base::{Index, Millis, Mono, Term};
 
 use crate::StorageError;
@@ -138,6 +139,18 @@ pub trait RowReader: RowView<Error = StorageError> + Send {
     /// # Errors
     /// The disk failed.
     fn end(&mut self) -> Result<(), StorageError>;
+
+    /// Like [`base::rows::RowLookup::get`], during a read.
+    ///
+    /// # Errors
+    /// The disk failed, or the checkpoint is damaged.
+    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Vec<u8>>, StorageError>;
+
+    /// Like [`base::rows::RowLookup::walk`], during a read.
+    ///
+    /// # Errors
+    /// The disk failed, or the checkpoint is damaged.
+    fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError>;
 
     /// Sets whether [`RowView::scan`] verifies each row that it visits. That reads whole rows, so it is off by default.
     fn verify_scans(&mut self, _verifies: bool) {}

@@ -9,7 +9,7 @@ use std::path::Path;
 use sha2::{Digest, Sha256};
 
 use base::codec::Malformed;
-use base::rows::{Changes, Row, RowSource, TableId, Unreadable};
+use base::rows::{Changes, Row, RowLookup, RowSource, TableId, Unreadable};
 use base::rowstore::RowStore;
 
 use crate::StorageError;
@@ -285,6 +285,13 @@ impl RowSource for Staged {
         match &mut self.content {
             Content::File(file) => file.for_each(table, visit),
             Content::Rows(rows) => rows.for_each(table, visit),
+        }
+    }
+
+    fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
+        match &mut self.content {
+            Content::File(file) => file.lookup(),
+            Content::Rows(_) => None,
         }
     }
 }

@@ -25,8 +25,10 @@ mod caches;
 mod held_log;
 mod image;
 mod in_place;
+mod indexes;
 mod install;
 mod look;
+mod lookup;
 mod pages;
 mod pin;
 mod reclaim;
@@ -47,13 +49,16 @@ use std::sync::{Arc, Mutex};
 
 use base::checksum::crc32c;
 use base::codec::Malformed;
-use base::rows::{Change, Changes, Index as RowIndex, Row, RowSource, RowWriter, Schema, TableId, Unreadable, Value};
+use base::rows::{
+    Change, Changes, IndexRange, Row, RowSource, RowVisitor, RowWriter, Schema, TableId, Unreadable, Value,
+};
 use base::{Index, Millis, Mono, Term};
 use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags, Statement, TransactionBehavior, params};
 
 use crate::StorageError;
+use crate::checkpoint::fetch;
 use crate::checkpoint::snapshot::Content;
 use crate::checkpoint::{BUSY_MAX, Checkpoint, Meta, Reclaimed, RowReader, Snapshots, Staged, StoredRow};
 use crate::connection::open_for_writing;
@@ -62,7 +67,9 @@ use crate::space::space;
 pub use caches::{PAGE_CACHE_BYTES_MAX, limit_page_caches};
 use held_log::HeldLog;
 use in_place::{InPlace, value_at, with_value};
+use indexes::{index_name, make_indexes};
 pub use look::{CheckpointFile, Counted};
+use lookup::FileRows;
 use pin::Pins;
 use reclaim::Usage;
 pub use salvage::{DroppedRow, drop_damaged_rows};
@@ -217,9 +224,7 @@ impl SqliteCheckpoint {
         checkpoint.tables = existing(&checkpoint.connection, &schema).map_err(&failed)?;
         // An earlier build may have made other views and fewer indexes.
         make_views(&checkpoint.connection, &schema, &checkpoint.tables).map_err(&failed)?;
-        for (table, slice) in &checkpoint.tables {
-            make_indexes(&checkpoint.connection, &schema, *table, *slice).map_err(&failed)?;
-        }
+        checkpoint.add_indexes().map_err(&failed)?;
         // The file's name must be durable before the write-ahead log frees entries that the checkpoint covers.
         install::sync_folder(&install::folder(path))?;
         Ok(checkpoint)
@@ -371,7 +376,7 @@ impl Checkpoint for SqliteCheckpoint {
     }
 
     fn rows(&mut self) -> Box<dyn RowSource + '_> {
-        Box::new(Rows { path: &self.path, connection: &self.connection, schema: &self.schema, tables: &self.tables })
+        Box::new(FileRows::new(&self.connection, &self.path, self.schema, self.tables.clone()))
     }
 
     fn write(&mut self, changes: &Changes) -> Result<(), StorageError> {
@@ -456,7 +461,7 @@ impl Checkpoint for SqliteCheckpoint {
             connection,
             schema: self.schema,
             version: -1,
-            slices: BTreeMap::new(),
+            tables: BTreeSet::new(),
             verifies_scans: false,
         };
         // SQLite opens its log at the first read. Reading now binds the connection to the log of this file, even if an
@@ -603,18 +608,7 @@ impl RowSource for Rows<'_> {
             let mut bytes = Vec::new();
             while let Some(row) = rows.next().map_err(failed)? {
                 let damaged = |key: i64| unreadable(format!("row {key} of table {table_name} has a wrong checksum"));
-                let key = row.get(0).map_err(failed)?;
-                // A state machine refers to stored values because it does not keep them, so it does not miss a lost
-                // one.
-                if encode(row, schema.tables[usize::from(table)].original_columns(), key, &mut bytes)
-                    == Condition::Damaged
-                {
-                    return Err(damaged(key));
-                }
-                match fill_in(connection, path, schema, (table, key), &mut bytes) {
-                    Ok(()) | Err(StorageError::Damaged { .. }) => {}
-                    Err(cause) => return Err(unreadable(cause.to_string())),
-                }
+                let key = self.load((table, slice), row, &mut bytes).map_err(|cause| fetch::unreadable(&cause))?;
                 visit(slice, key, Row(&bytes)).map_err(|Malformed| damaged(key))?;
             }
         }
@@ -626,21 +620,22 @@ struct SqliteReader {
     path: PathBuf,
     connection: Connection,
     schema: Schema,
-    /// SQLite's schema version at which `slices` was read.
+    /// SQLite's schema version at which `tables` was read.
     version: i64,
-    slices: BTreeMap<TableId, Vec<u32>>,
+    tables: BTreeSet<(TableId, u32)>,
     /// See [`RowReader::verify_scans`].
     verifies_scans: bool,
 }
 
 impl SqliteReader {
+    fn rows(&self) -> Rows<'_> {
+        Rows { path: &self.path, connection: &self.connection, schema: &self.schema, tables: &self.tables }
+    }
+
     fn refresh(&mut self) -> rusqlite::Result<()> {
         let version = self.connection.pragma_query_value(None, "schema_version", |row| row.get(0))?;
         if version != self.version {
-            self.slices.clear();
-            for (table, slice) in existing(&self.connection, &self.schema)? {
-                self.slices.entry(table).or_default().push(slice);
-            }
+            self.tables = existing(&self.connection, &self.schema)?;
             self.version = version;
         }
         Ok(())
@@ -652,7 +647,7 @@ impl SqliteReader {
             return Ok(bytes.map(|bytes| StoredRow { slice: 0, bytes }));
         }
         self.refresh().map_err(error(&self.path, "read"))?;
-        for slice in self.slices.get(&table).into_iter().flatten().rev() {
+        for (_, slice) in self.tables.range((table, 0)..=(table, u32::MAX)).rev() {
             if let Some(bytes) = read_row(&self.connection, &self.path, &self.schema, table, *slice, key)? {
                 return Ok(Some(StoredRow { slice: *slice, bytes }));
             }
@@ -680,6 +675,14 @@ impl RowReader for SqliteReader {
         }
         // After SQLite has found damage, a commit fails and leaves the transaction open.
         self.connection.execute_batch("ROLLBACK").map_err(error(&self.path, "read"))
+    }
+
+    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Vec<u8>>, StorageError> {
+        self.rows().get(table, slice, key)
+    }
+
+    fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+        self.rows().walk(range, visit)
     }
 
     fn verify_scans(&mut self, verifies: bool) {
@@ -822,21 +825,6 @@ fn table_with(schema: &Schema, table: TableId, slice: u32, columns: usize) -> St
     let original: String = original.iter().map(|column| format!("{} {}, ", column.name, column.kind)).collect();
     let added: String = added.iter().map(|column| format!(", {} {}", column.name, column.kind)).collect();
     format!("CREATE TABLE {} (key INTEGER PRIMARY KEY, {original}checksum INTEGER{added})", name(schema, table, slice))
-}
-
-/// Creates the missing indexes of a table.
-fn make_indexes(connection: &Connection, schema: &Schema, table: TableId, slice: u32) -> rusqlite::Result<()> {
-    let table_name = name(schema, table, slice);
-    schema.tables[usize::from(table)].indexes.iter().try_for_each(|index| {
-        let columns = terms::values(index, "").join(", ");
-        let only = terms::presence(index, "").map(|condition| format!(" WHERE {condition}")).unwrap_or_default();
-        let index = index_name(&table_name, index);
-        connection.execute_batch(&format!("CREATE INDEX IF NOT EXISTS {index} ON {table_name} ({columns}){only}"))
-    })
-}
-
-fn index_name(table_name: &str, index: &RowIndex) -> String {
-    format!("{table_name}_by_{}", index.name)
 }
 
 /// Returns the tables of the schema that exist, with their slices.

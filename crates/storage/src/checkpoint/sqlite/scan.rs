@@ -16,7 +16,7 @@ impl RowView for SqliteReader {
         if !self.schema.tables[usize::from(table)].sliced {
             return Ok(vec![0]);
         }
-        Ok(self.slices.get(&table).cloned().unwrap_or_default())
+        Ok(self.tables.range((table, 0)..=(table, u32::MAX)).map(|(_, slice)| *slice).collect())
     }
 
     fn row(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Vec<u8>>, StorageError> {
@@ -52,7 +52,7 @@ impl RowView for SqliteReader {
         let next: Vec<String> = (fixed..index.group.len()).rev().map(|same| statement(same, true)).collect();
         let find = |sql: &str, given: &[Value<'_>]| {
             let mut statement = self.connection.prepare_cached(sql).map_err(&failed)?;
-            bind_from(&mut statement, 1, given).map_err(&failed)?;
+            bind(&mut statement, given).map_err(&failed)?;
             let mut rows = statement.raw_query();
             let Some(row) = rows.next().map_err(&failed)? else { return Ok(None) };
             let mut group = Vec::new();
@@ -90,7 +90,7 @@ impl RowView for SqliteReader {
         let definition = &self.schema.tables[usize::from(scan.table)];
         let table_name = name(&self.schema, scan.table, scan.slice);
         let index = scan.index.map(|(index, _)| &definition.indexes[index]);
-        let order = index.and_then(|index| index.order);
+        let order = index.and_then(terms::order).unwrap_or_else(|| "0".into());
         let owner = InPlace::of_owner(&self.schema, scan.table);
         let wanted = scan.wanted.iter().map(|wanted| {
             let (place, expression) = match *wanted {
@@ -103,52 +103,28 @@ impl RowView for SqliteReader {
             }
         });
         let by = index.map(|index| format!(" INDEXED BY {}", index_name(&table_name, index))).unwrap_or_default();
-        let mut conditions: Vec<String> = Vec::new();
-        if let Some(index) = index {
-            conditions.extend(index.group.iter().map(|term| format!("{} = ?", terms::value(term, ""))));
-            conditions.extend(terms::presence(index, ""));
-        }
-        let (than, direction) = if scan.descending { ("<", "DESC") } else { (">", "ASC") };
-        if scan.after.is_some() {
-            conditions.push(match order {
-                Some(order) => format!("({order}, key) {than} (?, ?)"),
-                None => format!("key {than} ?"),
-            });
-        }
-        let conditions = if conditions.is_empty() { "1".into() } else { conditions.join(" AND ") };
-        let sql = format!(
-            "SELECT key, {}{} FROM {table_name}{by} WHERE {conditions} ORDER BY {}key {direction}",
-            order.unwrap_or("0"),
-            wanted.collect::<String>(),
-            order.map(|order| format!("{order} {direction}, ")).unwrap_or_default(),
-        );
-        let mut statement = self.connection.prepare_cached(&sql).map_err(&failed)?;
-        let mut place = 1;
-        if let Some((_, group)) = scan.index {
-            place = bind_from(&mut statement, place, &values(group)).map_err(&failed)?;
-        }
-        if let Some((after, key)) = scan.after {
-            let both = [after, key];
-            for number in if order.is_some() { &both[..] } else { &both[1..] } {
-                statement.raw_bind_parameter(place, number).map_err(&failed)?;
-                place += 1;
-            }
-        }
-        let mut rows = statement.raw_query();
+        let select = format!("SELECT key, {order}{} FROM {table_name}{by}", wanted.collect::<String>());
+        let group = scan.index.map(|(_, group)| values(group)).unwrap_or_default();
         let mut bytes = Vec::new();
-        while let Some(row) = rows.next().map_err(&failed)? {
-            let key = row.get(0).map_err(&failed)?;
-            let order = row.get(1).map_err(&failed)?;
-            if self.verifies_scans {
-                read_row(&self.connection, &self.path, &self.schema, scan.table, scan.slice, key)?;
-            }
-            bytes.clear();
-            let mut writer = RowWriter::new(&mut bytes);
-            for place in 2..scan.wanted.len() + 2 {
-                writer.value(value(row, place).map_err(&failed)?);
-            }
-            if visit(order, key, Row(&bytes)).is_break() {
-                break;
+        for seek in terms::seeks(index, &group, scan.after, scan.descending) {
+            let sql = format!("{select} {}", seek.clauses);
+            let mut statement = self.connection.prepare_cached(&sql).map_err(&failed)?;
+            bind(&mut statement, &seek.parameters).map_err(&failed)?;
+            let mut rows = statement.raw_query();
+            while let Some(row) = rows.next().map_err(&failed)? {
+                let key = row.get(0).map_err(&failed)?;
+                let order = row.get(1).map_err(&failed)?;
+                if self.verifies_scans {
+                    read_row(&self.connection, &self.path, &self.schema, scan.table, scan.slice, key)?;
+                }
+                bytes.clear();
+                let mut writer = RowWriter::new(&mut bytes);
+                for place in 2..scan.wanted.len() + 2 {
+                    writer.value(value(row, place).map_err(&failed)?);
+                }
+                if visit(order, key, Row(&bytes)).is_break() {
+                    return Ok(());
+                }
             }
         }
         Ok(())
@@ -164,16 +140,15 @@ fn values(row: Row<'_>) -> Vec<Value<'_>> {
     values
 }
 
-/// Binds `values` from the parameter `place` on. Returns the number of the next parameter.
-fn bind_from(statement: &mut Statement<'_>, mut place: usize, values: &[Value<'_>]) -> rusqlite::Result<usize> {
-    for value in values {
+/// Binds `values` to the parameters of a statement.
+pub(super) fn bind(statement: &mut Statement<'_>, values: &[Value<'_>]) -> rusqlite::Result<()> {
+    for (place, value) in (1_usize..).zip(values) {
         match *value {
             Value::Int(number) => statement.raw_bind_parameter(place, number)?,
             Value::Text(text) => statement.raw_bind_parameter(place, text)?,
             Value::Blob(blob) => statement.raw_bind_parameter(place, blob)?,
             Value::Null | Value::Stored(_) => panic!("groups contain no null or stored values"),
         }
-        place += 1;
     }
-    Ok(place)
+    Ok(())
 }

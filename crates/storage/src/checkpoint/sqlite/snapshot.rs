@@ -3,7 +3,6 @@
 //! Received files lie beside `shard-0.sqlite` and have unique names, such as `shard-0.snapshot-in-2`. Each file is
 //! removed with the value that owns it, or at the next start.
 
-use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -11,13 +10,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use base::codec::Malformed;
-use base::rows::{Changes, Row, RowSource, Schema, TableId, Unreadable};
+use base::rows::{Changes, Row, RowLookup, RowSource, Schema, TableId, Unreadable};
 use rusqlite::Connection;
 
 use crate::StorageError;
 use crate::checkpoint::snapshot::{Content, Target};
 use crate::checkpoint::sqlite::image::Image;
+use crate::checkpoint::sqlite::indexes::has_indexes;
 use crate::checkpoint::sqlite::install::{self, Step};
+use crate::checkpoint::sqlite::lookup::FileRows;
 use crate::checkpoint::sqlite::pin::{Pin, Pins};
 use crate::checkpoint::sqlite::verify::verify_file;
 use crate::checkpoint::sqlite::{
@@ -183,22 +184,23 @@ pub(super) fn read_staged(path: Temporary, schema: Schema) -> Result<Staged, Sto
     let tables = check_tables(&connection, &path.0, &schema)?.tables;
     let meta = read_meta(&connection, &path.0)?;
     let meta = meta.ok_or_else(|| StorageError::damaged(&name, None, "the file holds no checkpoint"))?;
-    Ok(Staged { meta, content: Content::File(StagedFile { connection, path, schema, tables }) })
+    let has_indexes = has_indexes(&connection, &schema, &tables).map_err(error(&path.0, "read"))?;
+    let mut rows = Box::new(FileRows::new(connection, &path.0, schema, tables));
+    rows.has_indexes = has_indexes;
+    Ok(Staged { meta, content: Content::File(StagedFile { rows, path }) })
 }
 
 /// A complete snapshot in a file.
 pub(in crate::checkpoint) struct StagedFile {
-    connection: Connection,
+    rows: Box<FileRows<Connection>>,
     path: Temporary,
-    schema: Schema,
-    tables: BTreeSet<(TableId, u32)>,
 }
 
 impl StagedFile {
     /// Makes this file the checkpoint at `path`. Call [`install::complete`] next.
     pub(super) fn decide(self, path: &Path) -> Result<(), StorageError> {
-        let StagedFile { connection, path: snapshot, .. } = self;
-        drop(connection);
+        let StagedFile { rows, path: snapshot } = self;
+        drop(rows);
         install::decide(&snapshot.0, path).perform()
     }
 }
@@ -209,7 +211,10 @@ impl RowSource for StagedFile {
         table: TableId,
         visit: &mut dyn FnMut(u32, i64, Row<'_>) -> Result<(), Malformed>,
     ) -> Result<(), Unreadable> {
-        let StagedFile { connection, path, schema, tables } = self;
-        Rows { path: &path.0, connection, schema, tables }.for_each(table, visit)
+        self.rows.for_each(table, visit)
+    }
+
+    fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
+        self.rows.lookup()
     }
 }

@@ -1,0 +1,62 @@
+//! Creates the indexes of a checkpoint file. They are not part of its format, so a file may lack some.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use base::rows::{Index as RowIndex, Schema, TableId};
+use rusqlite::Connection;
+
+use crate::checkpoint::sqlite::{NEVER_POISONED, SqliteCheckpoint, install, name, terms};
+
+/// Guards SQLite's folder for temporary files, which is one setting for the whole process.
+static TEMPORARY_FOLDER: Mutex<()> = Mutex::new(());
+
+impl SqliteCheckpoint {
+    /// Builds the missing indexes. SQLite sorts entries that exceed its cache in unnamed files beside the checkpoint.
+    pub(super) fn add_indexes(&self) -> rusqlite::Result<()> {
+        let SqliteCheckpoint { connection, schema, tables, path, .. } = self;
+        if has_indexes(connection, schema, tables)? {
+            return Ok(());
+        }
+        let _alone = TEMPORARY_FOLDER.lock().expect(NEVER_POISONED);
+        let folder = install::folder(path);
+        connection.pragma_update(None, "temp_store", "file")?;
+        connection.pragma_update(None, "temp_store_directory", folder.to_str().unwrap_or_default())?;
+        let made = tables.iter().try_for_each(|(table, slice)| make_indexes(connection, schema, *table, *slice));
+        made.and(connection.execute_batch("PRAGMA temp_store_directory = ''; PRAGMA temp_store = memory"))
+    }
+}
+
+/// Returns whether these tables have all their indexes.
+pub(super) fn has_indexes(
+    connection: &Connection,
+    schema: &Schema,
+    tables: &BTreeSet<(TableId, u32)>,
+) -> rusqlite::Result<bool> {
+    let mut statement = connection.prepare("SELECT name FROM sqlite_master WHERE type = 'index'")?;
+    let found: BTreeSet<String> = statement.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
+    Ok(tables.iter().all(|&(table, slice)| {
+        let table_name = name(schema, table, slice);
+        schema.tables[usize::from(table)].indexes.iter().all(|index| found.contains(&index_name(&table_name, index)))
+    }))
+}
+
+/// Creates the missing indexes of a table.
+pub(super) fn make_indexes(
+    connection: &Connection,
+    schema: &Schema,
+    table: TableId,
+    slice: u32,
+) -> rusqlite::Result<()> {
+    let table_name = name(schema, table, slice);
+    schema.tables[usize::from(table)].indexes.iter().try_for_each(|index| {
+        let columns = terms::values(index, "").join(", ");
+        let only = terms::presence(index, "").map(|condition| format!(" WHERE {condition}")).unwrap_or_default();
+        let index = index_name(&table_name, index);
+        connection.execute_batch(&format!("CREATE INDEX IF NOT EXISTS {index} ON {table_name} ({columns}){only}"))
+    })
+}
+
+pub(super) fn index_name(table_name: &str, index: &RowIndex) -> String {
+    format!("{table_name}_by_{}", index.name)
+}
