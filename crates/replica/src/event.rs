@@ -7,6 +7,7 @@ use consensus::{GroupEvent, MemberChange, Message, SnapshotOf, Ticket};
 
 use crate::batch::Operations;
 use crate::elections::{Election, Elections};
+use crate::fetch::FetchJob;
 use crate::members::{Member, Members};
 use crate::restores::steps::{RestoreId, RestoreStep};
 use crate::tokens::{Joining, TokenStep};
@@ -204,7 +205,7 @@ pub enum Unavailable {
     Overloaded,
     /// The node is stopping.
     Draining,
-    /// This node did not apply the entries that the answer must reflect in time.
+    /// This node did not apply the entries that the answer must reflect, or did not read its rows, in time.
     TooStale,
     /// A restore is replacing all data.
     Restoring,
@@ -394,6 +395,8 @@ pub struct Effects<S: StateMachine, C> {
     pub installs: Vec<Install>,
     /// Restores to complete. Their shards apply no entries until then.
     pub swaps: Vec<Swap>,
+    /// Reads of checkpoints. The driver passes the result of each one to [`crate::Replica::on_fetched`].
+    pub fetches: Vec<FetchJob<S>>,
     /// Replies to clients.
     pub replies: Vec<(C, Reply<S>)>,
     /// Signals for observers.
@@ -413,6 +416,7 @@ impl<S: StateMachine, C> Default for Effects<S, C> {
             after_sync: AfterSync::default(),
             installs: Vec::new(),
             swaps: Vec::new(),
+            fetches: Vec::new(),
             replies: Vec::new(),
             signals: Vec::new(),
             transitions: Vec::new(),

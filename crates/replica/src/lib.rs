@@ -15,7 +15,8 @@
 //! with ill members, and [`admission`] admits members. [`whereabouts`] chooses the address of a member. [`recall`]
 //! handles a node that another cluster lists as its member. [`transfer`] sends and receives snapshots in pieces, and
 //! `replies` encodes replies for other nodes. `restores` replaces all data with a backup. `replay` applies entries
-//! without a group. [`observations`] holds what a node knows about the fitness of members.
+//! without a group. [`observations`] holds what a node knows about the fitness of members. `paging` holds entries
+//! and queries back until a `fetch` has read their rows from the checkpoint.
 
 pub mod admission;
 mod batch;
@@ -25,6 +26,7 @@ mod cut;
 mod deadlines;
 pub mod elections;
 pub mod event;
+mod fetch;
 pub mod first_election;
 pub mod forming;
 pub mod leadership;
@@ -32,6 +34,7 @@ mod log;
 pub mod members;
 pub mod node;
 pub mod observations;
+mod paging;
 mod reads;
 pub mod recall;
 mod reopen;
@@ -62,11 +65,12 @@ pub use event::{
     AfterSync, Client, Effects, Event, Freshness, Install, MustSync, Now, Reply, ShardStatus, Swap, Transition,
     Unavailable, Wait, Write,
 };
+pub use fetch::{FetchJob, FetchResult};
 pub use log::{LogJob, LogWriter, Logged, MakeSpare};
 pub use members::{Member, Members};
 pub use node::{Node, NodeControl};
 pub use reopen::{first_checkpoint, lost_log, restore};
-pub use replay::replay;
+pub use replay::{Replay, ReplayError};
 pub use replica::{Replica, RestoreShard};
 pub use restores::{RestoreId, RestoreStep, Restores};
 pub use runner::{Arrived, Installed, Job, Jobs, OnSaved, OnShown, Runner, RunnerConfig};

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use base::machine::StateMachine;
+use base::rows::Unreadable;
 use base::{Index, Millis, Mono, ShardId};
 use consensus::LostLog;
 use storage::wal::Spare;
@@ -12,6 +13,7 @@ use storage::wal::Spare;
 use crate::config::ReplicaConfig;
 use crate::cut::OnCut;
 use crate::event::{Client, Event, Now};
+use crate::fetch::{FetchResult, FetchWatch};
 use crate::first_election::FirstElection;
 use crate::leadership::{Leadership, Promotion};
 use crate::log::Logged;
@@ -97,6 +99,8 @@ pub enum NodeControl<S: StateMachine, C> {
     Restored(ShardId, Box<S>, Box<Members>),
     /// A spare file for the log is ready.
     Spare(Spare),
+    /// A fetch has ended.
+    Fetched(FetchResult<S>),
 }
 
 /// The result of a job.
@@ -109,6 +113,8 @@ pub enum Done {
     Installed(Installed),
     /// The shard continues from a backup, at this entry.
     Restored(Index),
+    /// The state machine has the rows of its fetch, or the checkpoint is damaged.
+    Fetched(Result<(), Unreadable>),
 }
 
 /// A replica with its log, its checkpoints and its part in choosing leaders.
@@ -122,6 +128,7 @@ pub struct Node<S: StateMachine, C> {
     next_tick: Mono,
     first_election: FirstElection,
     triage: Triage,
+    fetches: FetchWatch,
     clocks: WallClocks,
 }
 
@@ -170,6 +177,7 @@ impl<S: StateMachine, C: Client> Node<S, C> {
             next_tick: now.mono + tick,
             first_election,
             triage: Triage::new(config.id, config.election_timeout),
+            fetches: FetchWatch::default(),
             clocks,
         })
     }
@@ -191,8 +199,9 @@ impl<S: StateMachine, C: Client> Node<S, C> {
         let Runner { replica, effects, log, .. } = &mut self.runner;
         replica.agree(now, &self.clocks);
         let (ticks, bytes) = log.tick();
+        let waited = Millis(self.tick.0 * ticks.max(self.fetches.tick(replica.fetch_steps())));
         // A write that has seen one tick may have just begun.
-        let backlog = Backlog { waited: Millis(self.tick.0 * ticks), bytes: if ticks > 1 { bytes } else { 0 } };
+        let backlog = Backlog { waited, bytes: if ticks > 1 { bytes } else { 0 } };
         if self.triage.tick(now, condition, &backlog, replica, &mut self.leadership) {
             replica.give_up_proposals(effects);
         }
@@ -256,6 +265,7 @@ impl<S: StateMachine, C: Client> Node<S, C> {
                 return Some(Done::Restored(self.runner.restored(now, shard, *machine, *members)));
             }
             NodeControl::Spare(spare) => self.runner.add_spare(spare),
+            NodeControl::Fetched(result) => return self.runner.replica.on_fetched(now, result).map(Done::Fetched),
         }
         None
     }

@@ -3,66 +3,106 @@
 use base::Position;
 use base::log::Entry;
 use base::machine::{Effects, EntryInfo, StateMachine};
+use base::rows::Unreadable;
 use consensus::codec::{ELECTION, MEMBERS, OPERATIONS, RESTORE, TOKEN};
 use consensus::decode_changes;
+use storage::StorageError;
+use storage::checkpoint::RowReader;
 
 use crate::batch::{operations, read_entry};
 use crate::members::Members;
 use crate::restores::RestoreStep;
 use crate::shard::Fault;
 
-/// Applies the entries after `applied`, whether or not they were committed. Changes of members have no effect, because
-/// the caller defines the members of the new cluster. `members` are those of the state. Then applies `corrections`, if
-/// there are any, as one more entry that does not advance the clocks. Returns the position of the new state.
-///
-/// # Errors
-/// An entry cannot be read, or this build does not know its kind.
-pub fn replay<S: StateMachine>(
-    applied: Position,
-    machine: &mut S,
-    members: &Members,
-    entries: &[Entry],
-    corrections: &[Vec<u8>],
-) -> Result<Position, Fault> {
-    let shard = applied.shard;
-    let mut effects = Effects { woken: Vec::new(), signals: Vec::new() };
-    for entry in entries {
-        let fault = Fault { shard, index: entry.index };
+/// A state machine that applies entries, whether or not they were committed.
+pub struct Replay<S> {
+    /// The state.
+    pub machine: S,
+    /// Its position.
+    pub applied: Position,
+    /// Its members. Changes of members have no effect, because the caller defines those of the new cluster.
+    pub members: Members,
+    /// A reader of its checkpoint.
+    pub reader: Box<dyn RowReader>,
+}
+
+/// Why an entry cannot be replayed.
+#[derive(Debug)]
+pub enum ReplayError {
+    /// It cannot be decoded, or this build does not know its kind.
+    Fault(Fault),
+    /// It needs rows that are missing or invalid.
+    Unreadable(Unreadable),
+    /// The checkpoint cannot be read.
+    Storage(StorageError),
+}
+
+impl From<Fault> for ReplayError {
+    fn from(fault: Fault) -> ReplayError {
+        ReplayError::Fault(fault)
+    }
+}
+
+impl<S: StateMachine> Replay<S> {
+    /// Applies the next entry.
+    ///
+    /// # Errors
+    /// See [`ReplayError`].
+    pub fn apply(&mut self, entry: &Entry) -> Result<(), ReplayError> {
+        let fault = Fault { shard: self.applied.shard, index: entry.index };
         match entry.data.first() {
-            None => {}
+            None | Some(&ELECTION | &TOKEN) => {}
             Some(&OPERATIONS) => {
-                let (header, rest) = read_entry(members.restores.seen(entry.index), &entry.data).map_err(|_| fault)?;
+                let index = self.members.restores.seen(entry.index);
+                let (header, rest) = read_entry(index, &entry.data).map_err(|_| fault)?;
                 // The stamps of another term's leader are invalid in this term.
                 if header.term == entry.term {
-                    machine.begin_entry(&header, &mut effects);
-                    for operation in operations(rest) {
-                        machine.apply(operation.map_err(|_| fault)?, &mut effects).map_err(|_| fault)?;
-                    }
+                    let all = operations(rest).collect::<Result<Vec<_>, _>>().map_err(|_| fault)?;
+                    self.apply_operations(&header, &all, fault)?;
                 }
             }
             Some(&MEMBERS) => drop(decode_changes(&entry.data).map_err(|_| fault)?),
-            Some(&ELECTION | &TOKEN) => {}
             // The log does not contain the data of a committed restore.
             Some(&RESTORE) => match RestoreStep::decode(&entry.data[1..]) {
                 Ok(RestoreStep::Begin(_) | RestoreStep::Abort(_)) => {}
-                Ok(RestoreStep::Commit(_)) | Err(_) => return Err(fault),
+                Ok(RestoreStep::Commit(_)) | Err(_) => return Err(fault.into()),
             },
-            Some(_) => return Err(fault),
+            Some(_) => return Err(fault.into()),
+        }
+        (self.applied.term, self.applied.index) = (entry.term, entry.index);
+        Ok(())
+    }
+
+    /// Applies `corrections`, if there are any, as one more entry that does not advance the clocks.
+    ///
+    /// # Errors
+    /// See [`ReplayError`].
+    pub fn correct(&mut self, corrections: &[Vec<u8>]) -> Result<(), ReplayError> {
+        if corrections.is_empty() {
+            return Ok(());
+        }
+        self.applied.index = self.applied.index.next();
+        let Position { shard, term, index } = self.applied;
+        let stamps = self.machine.stamps();
+        let header = EntryInfo { term, index: self.members.restores.seen(index), stamps, seed: [0; 16] };
+        let all: Vec<&[u8]> = corrections.iter().map(Vec::as_slice).collect();
+        self.apply_operations(&header, &all, Fault { shard, index })
+    }
+
+    fn apply_operations(&mut self, header: &EntryInfo, all: &[&[u8]], fault: Fault) -> Result<(), ReplayError> {
+        while !self.machine.prepare_entry(header, all.iter().copied()) {
+            if let Some(fetch) = self.machine.page() {
+                let (fetched, read) = self.reader.fetch(fetch);
+                read.map_err(ReplayError::Storage)?;
+                fetched(&mut self.machine).map_err(ReplayError::Unreadable)?;
+            }
         }
         // There are no waiting requests and no observers.
-        effects.woken.clear();
-        effects.signals.clear();
+        let mut effects = Effects { woken: Vec::new(), signals: Vec::new() };
+        self.machine.begin_entry(header, &mut effects);
+        for operation in all {
+            self.machine.apply(operation, &mut effects).map_err(|_| fault)?;
+        }
+        Ok(())
     }
-    let last = entries.last().map_or(applied, |last| Position { shard, term: last.term, index: last.index });
-    if corrections.is_empty() {
-        return Ok(last);
-    }
-    let index = last.index.next();
-    let entry =
-        EntryInfo { term: last.term, index: members.restores.seen(index), stamps: machine.stamps(), seed: [0; 16] };
-    machine.begin_entry(&entry, &mut effects);
-    for operation in corrections {
-        machine.apply(operation, &mut effects).map_err(|_| Fault { shard, index })?;
-    }
-    Ok(Position { index, ..last })
 }

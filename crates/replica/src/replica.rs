@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::log::HardState;
 use base::machine::StateMachine;
-use base::rows::Changes;
+use base::rows::{Changes, Unreadable};
 use base::{Index, Mono, ShardId, Term};
 use consensus::{Configuration, Group, GroupConfig, LostLog, Message, Progress, Restored};
 
 use crate::config::ReplicaConfig;
 use crate::event::{AfterSync, Client, Effects, Event, Now, ShardStatus};
+use crate::fetch::FetchResult;
 use crate::members::{Members, encode_note};
 use crate::shard::{Halt, ReadRequest, Shard, Start};
 use crate::time::{Agreement, WallClocks};
@@ -202,6 +203,23 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shard_mut(shard).restored(now, machine, members, fx);
     }
 
+    /// Ends a job from [`Effects::fetches`]. An error means that the checkpoint is damaged. Returns `None` if the
+    /// shard's state was replaced since the job began.
+    pub fn on_fetched(&mut self, now: Now, result: FetchResult<S>) -> Option<Result<(), Unreadable>> {
+        self.shards.get_mut(&result.shard)?.on_fetched(now, result)
+    }
+
+    /// Returns a number that grows while fetches make progress, or `None` if there is no fetch.
+    pub(crate) fn fetch_steps(&self) -> Option<u64> {
+        let is_fetching = self.shards.values().any(|shard| shard.paging.is_fetching());
+        is_fetching.then(|| self.shards.values().map(|shard| shard.paging.steps()).sum())
+    }
+
+    /// Returns whether the next entry of a shard needs rows that cannot be read.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.shards.values().any(|shard| shard.paging.is_blocked())
+    }
+
     /// Releases the effects of `after_sync` once all their writes are durable. Returns the messages that can be sent.
     pub fn on_synced(&mut self, after_sync: AfterSync) -> Vec<(ShardId, Message)> {
         for (shard, ticket) in after_sync.tickets {
@@ -229,10 +247,13 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.values_mut().for_each(|shard| shard.step_back(steps_back));
     }
 
-    /// See [`Group::set_congested`]. A shard whose saves cannot keep up is congested in any case.
-    pub(crate) fn set_congested(&mut self, is_congested: bool) {
-        for shard in self.shards.values_mut() {
-            let is_congested = is_congested || shard.is_behind_with_saves();
+    /// See [`Group::set_congested`]. A shard whose saves or fetches cannot keep up is congested in any case.
+    /// `rebuilding`: the shards that want a snapshot.
+    pub(crate) fn set_congested(&mut self, is_congested: bool, rebuilding: &BTreeSet<ShardId>) {
+        for (id, shard) in &mut self.shards {
+            // Congestion would drop the request for the snapshot, which itself keeps further entries away.
+            let lacks_rows = !rebuilding.contains(id) && shard.is_behind_with_fetches();
+            let is_congested = is_congested || lacks_rows || shard.is_behind_with_saves();
             shard.group_mut().set_congested(is_congested);
         }
     }

@@ -1,6 +1,6 @@
 //! Runs a replica with its log and its checkpoints, in turns.
 //!
-//! This module defines the order of the steps. A driver provides a clock, a thread for the log and one for slow jobs.
+//! This module defines the order of the steps. A driver provides a clock, and threads for the log, jobs and fetches.
 //! In each turn it calls [`Runner::begin`], [`Runner::write`] and [`Runner::checkpoint`], in this order, and sends the
 //! messages, replies and transitions in [`Runner::effects`] after `write`. No step waits for the disk. Messages that
 //! depend on durable writes appear in the effects after [`Runner::logged`]. A crash between any two steps loses no
@@ -149,7 +149,7 @@ pub struct Runner<S: StateMachine, C> {
     config: RunnerConfig,
     /// The replica.
     pub replica: Replica<S, C>,
-    /// The replica's output. A driver takes the replies, messages, transitions, signals and proposals after
+    /// The replica's output. A driver takes the fetches, replies, messages, transitions, signals and proposals after
     /// [`Runner::write`].
     pub effects: Effects<S, C>,
     pub(crate) log: LogQueue,

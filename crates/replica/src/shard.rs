@@ -10,6 +10,7 @@ use base::limits::{
 };
 use base::log::{Entry, HardState};
 use base::machine::{Admission, Effects as MachineEffects, EntryInfo, StateMachine, WaitKey};
+use base::rows::Unreadable;
 use base::{Index, Millis, Mono, Position, ShardId, Stamps, Term};
 use consensus::codec::{ELECTION, MEMBERS, OPERATIONS, RESTORE, TOKEN};
 use consensus::{
@@ -24,7 +25,9 @@ use crate::elections::Election;
 use crate::event::{
     Client, Effects, Freshness, Install, MustSync, Now, Reply, ShardStatus, Swap, Transition, Unavailable, Wait, Write,
 };
+use crate::fetch::FetchResult;
 use crate::members::{Members, decode_note};
+use crate::paging::Paging;
 use crate::reads::{Late, Reads};
 use crate::restores::{RestoreStep, Restores};
 use crate::stamp::Stamper;
@@ -138,6 +141,7 @@ pub(crate) struct Shard<S: StateMachine, C> {
     pub(crate) is_stalled: bool,
     waiters: Waiters<S::Query, S::Outcome, C>,
     reads: Reads<UnconfirmedReply<S, C>>,
+    pub(crate) paging: Paging<ReadRequest<S::Query, C>>,
     catch_up: CatchUp,
     followers: Followers,
     agreement: Agreement,
@@ -157,7 +161,7 @@ pub(crate) struct Shard<S: StateMachine, C> {
     /// The last entry proposed here that changes the members, until it is applied.
     changing: Option<Index>,
     installing: Option<Installing>,
-    /// Committed entries that wait for a restore, for the end of a pause, or for the next turn.
+    /// Committed entries that wait for a restore, for a fetch, for the end of a pause, or for the next turn.
     committed: VecDeque<Entry>,
     /// The node searches for a cut, so only [`Shard::apply_next`] applies entries.
     is_paused: bool,
@@ -208,6 +212,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             is_stalled: false,
             waiters: Waiters::default(),
             reads: Reads::new(config.seed),
+            paging: Paging::new(),
             catch_up: CatchUp::default(),
             followers: Followers::default(),
             agreement: Agreement::default(),
@@ -326,8 +331,18 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Returns whether the committed entries that wait for an overdue save exceed their limit. A follower
     /// acknowledges entries before it applies them, so nothing else slows a leader that saves faster.
     pub(crate) fn is_behind_with_saves(&self) -> bool {
+        self.is_save_overdue() && self.has_too_many_committed()
+    }
+
+    /// Like [`Shard::is_behind_with_saves`], for a fetch. Damage can last, and a congested member does not vote. So
+    /// this is false while there is no leader.
+    pub(crate) fn is_behind_with_fetches(&self) -> bool {
+        self.paging.holds_entry() && self.status.leader != 0 && self.has_too_many_committed()
+    }
+
+    fn has_too_many_committed(&self) -> bool {
         let bytes_max = (self.config.trailing_bytes / 8).max(self.config.message_bytes_max);
-        self.is_save_overdue() && self.committed.iter().map(|entry| entry.data.len() as u64).sum::<u64>() > bytes_max
+        self.committed.iter().map(|entry| entry.data.len() as u64).sum::<u64>() > bytes_max
     }
 
     pub(crate) fn is_save_overdue(&self) -> bool {
@@ -335,7 +350,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     }
 
     pub(crate) fn is_behind(&self) -> bool {
-        self.catch_up.is_behind() || self.installing.is_some()
+        self.catch_up.is_behind() || self.installing.is_some() || self.paging.is_blocked()
     }
 
     pub(crate) fn followers_behind(&mut self, now: Mono) -> Vec<u64> {
@@ -438,7 +453,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
     }
 
-    /// Returns whether followers may have applied entries that this leader has not, because its own sync is slower.
+    /// Returns whether followers may have applied entries that this leader has not, because its sync or fetch is slower.
     /// Its state then decides no request.
     fn lags(&self) -> bool {
         self.status.commit > self.applied
@@ -454,9 +469,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let _ = self.group.propose(election.term, election.entry());
     }
 
-    /// Returns whether this node leads, has committed an entry of its term, and is not transferring its leadership.
+    /// Returns whether this node leads, has committed an entry of its term, is not transferring its leadership, and
+    /// can apply entries.
     fn takes_writes(&self) -> bool {
-        self.stamper.is_some() && !self.group.is_transferring()
+        self.stamper.is_some() && !self.group.is_transferring() && !self.paging.is_blocked()
     }
 
     /// Proposes a change of members, with a note in the format of [`decode_note`]. Only one change can be in progress:
@@ -562,7 +578,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                 self.reads.wait_for(index, deadline, UnconfirmedReply::Answer(question));
             }
             Freshness::AtLeast { index, .. } if index <= self.applied => {
-                self.settle(UnconfirmedReply::Answer(question), fx)
+                self.settle(now, UnconfirmedReply::Answer(question), fx)
             }
             Freshness::AtLeast { index, up_to } => {
                 self.reads.wait_for(index, now.mono + up_to, UnconfirmedReply::Answer(question));
@@ -591,8 +607,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let is_alone = self.group.is_alone() && self.stamper.is_some() && self.machine.is_some();
         let is_answer = matches!(reply, UnconfirmedReply::Answer(_));
         if is_alone {
-            self.settle(reply, fx);
-        } else if self.steps_back && is_answer && self.status.role != Role::Leader {
+            self.settle(now, reply, fx);
+        } else if is_answer && (self.paging.is_blocked() || (self.steps_back && self.status.role != Role::Leader)) {
             refuse(fx, reply.into_client(), Unavailable::TooStale);
         } else if self.status.role == Role::Leader || is_answer {
             self.reads.gather(now.mono + self.config.leader_wait, reply);
@@ -601,25 +617,49 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
     }
 
-    fn settle(&mut self, reply: UnconfirmedReply<S, C>, fx: &mut Effects<S, C>) {
+    fn settle(&mut self, now: Now, reply: UnconfirmedReply<S, C>, fx: &mut Effects<S, C>) {
         match reply {
             // Entries that were applied since may have added work.
             UnconfirmedReply::Nothing(position, outcomes, client) => {
                 fx.replies.push((client, Reply::Applied { position, outcomes }));
             }
             UnconfirmedReply::Answer(question) => {
-                let (answer, key) = self.loaded().query(&question.query);
-                if let (Some(key), Some((wait, deadline))) = (key, question.wait) {
-                    let rank = self.waiters.new_rank();
-                    let target = WaitTarget::Answer(question.query);
-                    let client = question.client;
-                    self.waiters.park(rank, Waiter { wait, keys: vec![key], deadline, client, target });
-                } else {
-                    let position = self.position();
-                    fx.replies.push((question.client, Reply::Answered { position, answer }));
+                if self.loaded_mut().prepare_query(&question.query) {
+                    self.answer_query(question, fx);
+                } else if let Some(question) = self.paging.hold_query(now.mono, question) {
+                    refuse(fx, question.client, Unavailable::Overloaded);
                 }
             }
         }
+    }
+
+    /// Answers a prepared query, or lets it wait for a better answer.
+    fn answer_query(&mut self, question: ReadRequest<S::Query, C>, fx: &mut Effects<S, C>) {
+        let ReadRequest { query, wait, client, .. } = question;
+        let (answer, key) = self.loaded().query(&query);
+        match key.zip(wait) {
+            Some(_) if self.draining => refuse(fx, client, Unavailable::Draining),
+            Some((key, (wait, deadline))) => {
+                let rank = self.waiters.new_rank();
+                let target = WaitTarget::Answer(query);
+                self.waiters.park(rank, Waiter { wait, keys: vec![key], deadline, client, target });
+            }
+            None => fx.replies.push((client, Reply::Answered { position: self.position(), answer })),
+        }
+    }
+
+    /// Answers the queries whose rows have arrived. The state has only advanced, so it is still fresh enough.
+    fn repeat_queries(&mut self, fx: &mut Effects<S, C>) {
+        let mut passed = 0;
+        while let Some(machine) = &mut self.machine
+            && let Some(question) = self.paging.next_ready(&mut passed, |held| machine.prepare_query(&held.query))
+        {
+            self.answer_query(question, fx);
+        }
+    }
+
+    pub(crate) fn on_fetched(&mut self, now: Now, result: FetchResult<S>) -> Option<Result<(), Unreadable>> {
+        self.paging.on_fetched(now.mono, self.machine.as_mut()?, result)
     }
 
     fn position(&self) -> Position {
@@ -644,6 +684,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             self.needs_snapshot = !self.group.request_snapshot();
         }
         self.report_events(fx);
+        if self.paging.begin_turn(now.mono) {
+            self.repeat_queries(fx);
+        }
         self.is_acknowledging = false;
         self.work(now, fx)?;
         self.follow_status(now, fx);
@@ -651,7 +694,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.confirm_reads(now);
         if self.machine.is_some() {
             for reply in self.reads.take_ready(self.applied) {
-                self.settle(reply, fx);
+                self.settle(now, reply, fx);
             }
         }
         let current_at = if self.stamper.is_some() { Some(now.mono) } else { self.reads.completed() };
@@ -666,17 +709,26 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             }
         }
         self.group.broadcast_commit();
-        Ok(self.work(now, fx)?)
+        self.work(now, fx)?;
+        if let Some(machine) = &mut self.machine {
+            fx.fetches.extend(self.paging.page(now.mono, self.id, machine));
+        }
+        Ok(())
     }
 
     /// Returns whether another turn has immediate work.
     pub(crate) fn has_work(&self, now: Now) -> bool {
-        self.has_consensus_work() || self.next_batch().is_some_and(|moment| moment <= now.mono)
+        self.has_consensus_work()
+            || self.next_batch().is_some_and(|moment| moment <= now.mono)
+            || self.machine.as_ref().is_some_and(|machine| self.paging.has_work(now.mono, machine))
     }
 
     /// Returns whether the shard has no pending work, now or later. Operations that wait for a restore do not count.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.has_consensus_work() && !self.is_save_overdue() && (self.batch.is_empty() || self.is_swapping())
+        !self.has_consensus_work()
+            && !self.is_save_overdue()
+            && self.paging.is_idle()
+            && (self.batch.is_empty() || self.is_swapping())
     }
 
     fn has_consensus_work(&self) -> bool {
@@ -686,7 +738,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Returns whether the state may change. A save that is overdue holds up followers and the replay at a start too,
     /// because they have no more room than the leader.
     fn may_apply(&self) -> bool {
-        !self.is_paused && self.restoring.is_none() && !self.is_save_overdue()
+        !self.is_paused && self.restoring.is_none() && !self.is_save_overdue() && !self.paging.holds_entry()
     }
 
     /// Returns when the next turn is due if no event arrives.
@@ -698,7 +750,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     fn next_proposal(&mut self, now: Now) -> Option<Mono> {
         // A tick notices the end of a transfer.
-        if self.is_swapping() || self.group.is_transferring() {
+        if self.is_swapping() || self.group.is_transferring() || self.paging.is_blocked() {
             return None;
         }
         let agreed = self.agreed(now);
@@ -755,7 +807,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let before = self.applied;
         while self.may_apply()
             && !self.is_acknowledging
-            && let Some(entry) = self.committed.pop_front()
+            && let Some(entry) = self.next_committed()
         {
             self.apply(now, &entry, fx)?;
         }
@@ -763,6 +815,14 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             self.group.on_applied(self.applied);
         }
         Ok(())
+    }
+
+    /// Removes and returns the next committed entry, unless it must wait for a fetch.
+    fn next_committed(&mut self) -> Option<Entry> {
+        let entry = self.committed.front()?;
+        let machine = self.machine.as_mut().expect(IS_LOADED);
+        let is_ready = self.paging.prepare_entry(machine, self.members.restores.seen(entry.index), entry);
+        if is_ready { self.committed.pop_front() } else { None }
     }
 
     fn apply(&mut self, now: Now, entry: &Entry, fx: &mut Effects<S, C>) -> Result<(), Fault> {
@@ -1036,7 +1096,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             return;
         }
         // A leader also confirms its leadership without reads, so that it knows until when it certainly leads.
-        let leads = self.status.role == Role::Leader && !self.group.is_alone();
+        let leads = self.status.role == Role::Leader && !self.group.is_alone() && !self.paging.is_blocked();
         let renews = leads && self.reads.is_idle_for(self.config.lease_renewal, now.mono);
         let context = match self.reads.is_gathering() || renews || self.is_probe_due(now) {
             true => Some(self.reads.begin_round(now.mono)),
@@ -1113,6 +1173,14 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         // Only a leader can determine the result of the operations that this node proposed while it led.
         if self.leaderless_since.is_some_and(|since| now.mono - since >= LEADERLESS_MAX) {
             self.give_up_proposals(fx);
+        }
+        if self.paging.is_blocked() {
+            self.give_up_proposals(fx);
+            let unproposed: Vec<_> = self.batch.drain().collect();
+            self.fail(unproposed, Unavailable::NoLeader, fx);
+        }
+        while let Some(question) = self.paging.next_late(now.mono) {
+            refuse(fx, question.client, Unavailable::TooStale);
         }
         for late in self.reads.take_late(now.mono) {
             match late {
@@ -1236,7 +1304,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if self.restoring.is_some() {
             return Ok(false);
         }
-        let Some(entry) = self.committed.pop_front() else { return Ok(false) };
+        let Some(entry) = self.next_committed() else { return Ok(false) };
         self.apply(now, &entry, fx)?;
         if self.applied == entry.index {
             self.group.on_applied(self.applied);
@@ -1279,6 +1347,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             }
         }
         self.frozen = None;
+        self.paging.on_unloaded();
         self.machine.take()
     }
 

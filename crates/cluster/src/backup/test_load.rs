@@ -5,7 +5,7 @@
 
 use base::codec::Malformed;
 use base::machine::{ShardInfo, StateMachine};
-use base::rows::{Row, RowSource, TableId, Unreadable};
+use base::rows::{IndexRange, Row, RowLookup, RowSource, RowVisitor, TableId, Unreadable};
 
 use crate::health::alarms::{Alarm, Alarms};
 
@@ -40,6 +40,30 @@ impl RowSource for WhileMemoryLasts<'_> {
         self.rows.for_each(table, &mut |slice, key, row| {
             self.has_stopped |= self.alarms.is_raised(Alarm::MemoryLow);
             if self.has_stopped { Err(Malformed) } else { visit(slice, key, row) }
+        })
+    }
+
+    fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
+        self.rows.lookup()?;
+        Some(self)
+    }
+}
+
+const HAS_LOOKUP: &str = "the wrapper offers a lookup only if its rows have one";
+
+impl RowLookup for WhileMemoryLasts<'_> {
+    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Row<'_>>, Unreadable> {
+        self.has_stopped |= self.alarms.is_raised(Alarm::MemoryLow);
+        if self.has_stopped {
+            return Err(Unreadable("memory is low".into()));
+        }
+        self.rows.lookup().expect(HAS_LOOKUP).get(table, slice, key)
+    }
+
+    fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), Unreadable> {
+        self.rows.lookup().expect(HAS_LOOKUP).walk(range, &mut |order, key, row| {
+            self.has_stopped |= self.alarms.is_raised(Alarm::MemoryLow);
+            if self.has_stopped { Err(Malformed) } else { visit(order, key, row) }
         })
     }
 }

@@ -3,10 +3,11 @@
 //! - Writing: `writer` performs the loop's jobs, and `reclaiming` returns free pages between them. `on_demand` asks for
 //!   a checkpoint at once.
 //! - Reading: `reads` has the methods of the handle. They use the threads in `rows` and `scans`, each with its own
-//!   `readers`.
+//!   `readers`. The thread in `fetches` reads for the state machines.
 //! - Verifying: `scrub` reads all rows in the background. Every thread records what it finds in `damage`.
 
 pub(crate) mod damage;
+pub(crate) mod fetches;
 pub(crate) mod on_demand;
 pub(crate) mod readers;
 mod reads;

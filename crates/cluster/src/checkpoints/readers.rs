@@ -8,15 +8,15 @@ use storage::StorageError;
 use storage::aside::checkpoint_file;
 use storage::checkpoint::{BUSY_MAX, Checkpoint, RowReader};
 
-/// Threads that read checkpoints: for single rows, for short scans and for long scans.
-pub(crate) const READERS: usize = 3;
+/// Threads that read checkpoints: for fetches, for single rows, for short scans and for long scans.
+pub(crate) const READERS: usize = 4;
 
 /// Readers of one checkpoint, one for each thread.
 ///
 /// # Errors
 /// The checkpoint cannot be opened.
 pub(crate) fn readers(checkpoint: &dyn Checkpoint) -> Result<[Box<dyn RowReader>; READERS], StorageError> {
-    Ok([checkpoint.reader()?, checkpoint.reader()?, checkpoint.reader()?])
+    Ok([checkpoint.reader()?, checkpoint.reader()?, checkpoint.reader()?, checkpoint.reader()?])
 }
 
 /// Reports a failed read. The node continues with a damaged checkpoint file, and stops after any other failure.

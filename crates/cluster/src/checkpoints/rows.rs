@@ -12,7 +12,7 @@ use storage::StorageError;
 use storage::checkpoint::{RowReader, StoredRow};
 use tokio::sync::oneshot;
 
-use crate::checkpoints::readers::{OnFailure, READERS, RowsUnavailable, checkpoint_name, retry_while_locked};
+use crate::checkpoints::readers::{OnFailure, RowsUnavailable, checkpoint_name, retry_while_locked};
 use crate::checkpoints::scans::Scans;
 
 /// A request for a row.
@@ -57,7 +57,7 @@ impl Rows {
     }
 
     /// Reads a shard's rows from its new checkpoint from now on.
-    pub(crate) fn replace(&self, shard: ShardId, [single, quick, slow]: [Box<dyn RowReader>; READERS]) {
+    pub(crate) fn replace(&self, shard: ShardId, [single, quick, slow]: [Box<dyn RowReader>; 3]) {
         self.replaced.lock().push((shard, single));
         // The old file keeps its space until the thread wakes and closes it. With a full queue, it is awake.
         let _ = self.sender.try_send(None);

@@ -99,7 +99,8 @@ impl<S: StateMachine> Driver<S> {
 
 fn hung_disk(disk: DiskHealth, place: &str) -> Option<String> {
     let waited = || rounded(disk.waited.0);
-    disk.is_hung().then(|| format!("a write to {place} has not returned for {}; check or replace the disk", waited()))
+    disk.is_hung()
+        .then(|| format!("a read or write in {place} has not returned for {}; check or replace the disk", waited()))
 }
 
 fn slow_disk(disk: DiskHealth, place: &str) -> Option<String> {

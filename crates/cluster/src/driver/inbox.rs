@@ -13,7 +13,7 @@ use base::{Index, ShardId};
 use crossbeam_queue::{ArrayQueue, SegQueue};
 use replica::node::MESSAGES_MAX;
 use replica::recall::Recall;
-use replica::{Event, Logged, Members, Message, NodeControl, RestoreId};
+use replica::{Event, FetchResult, Logged, Members, Message, NodeControl, RestoreId};
 use storage::StorageError;
 use storage::checkpoint::RowReader;
 
@@ -45,6 +45,8 @@ pub(crate) enum Control<S: StateMachine> {
     Saved(Saved),
     /// A job of the log has ended after this time.
     Logged(Logged, Duration),
+    /// A fetch has ended, with the first error of its reads.
+    Fetched(FetchResult<S>, Option<StorageError>),
     /// Writing the log, a checkpoint or a file has failed, or data on disk is damaged.
     Failed(StorageError),
     /// Another cluster has this node's name among its members.

@@ -21,21 +21,23 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use base::machine::StateMachine;
+use base::rows::Unreadable;
 use base::{Index, Millis, Mono, ShardId};
 use replica::forming::Proposal;
 use replica::leadership::{Promotion, RECORDS};
 use replica::node::Done;
 use replica::recall::Recall;
 use replica::{
-    Event, Halt, Installed, LogJob, LogWriter, Logged, Members, Message, Node, NodeControl, Now, RestoreStep, Role,
-    RunnerConfig, Transition,
+    Event, FetchResult, Halt, Installed, LogJob, LogWriter, Logged, Members, Message, Node, NodeControl, Now,
+    RestoreStep, Role, RunnerConfig, Transition,
 };
 use storage::StorageError;
 use storage::checkpoint::RowReader;
 use storage::disk::Disk;
 use storage::identity::Identity;
 
-use crate::checkpoints::readers::{OnFailure, READERS};
+use crate::checkpoints::fetches::Fetches;
+use crate::checkpoints::readers::{OnFailure, READERS, checkpoint_name};
 use crate::checkpoints::reclaiming::Reclaimer;
 use crate::checkpoints::rows::Rows;
 use crate::checkpoints::scans::Scans;
@@ -110,11 +112,12 @@ pub(crate) struct Driver<S: StateMachine> {
     restore_heard: Mono,
     node: Node<S, ReplyTo<S>>,
     background: CheckpointJobs,
+    fetches: Fetches<S>,
     log: Sender<LogJob>,
     /// When the job of the log in progress began.
     logging_since: Option<Instant>,
-    /// The threads of the log and of the checkpoints.
-    threads: [JoinHandle<()>; 2],
+    /// The threads of the log, of the checkpoints and of the fetches.
+    threads: [JoinHandle<()>; 3],
     /// Entries proposed here and not committed yet, by shard, with the time of the proposal.
     proposed: BTreeMap<ShardId, VecDeque<(Index, Instant)>>,
     /// Replies of this turn by lane.
@@ -180,7 +183,8 @@ impl<S: StateMachine> Driver<S> {
                 inbox.control(Control::Failed(failure));
             }
         });
-        let [single, quick, slow] = readers;
+        let [fetching, single, quick, slow] = readers;
+        let (fetches, fetch_thread) = Fetches::start(fetching, state.inbox.clone()).map_err(failed)?;
         let scans = Scans::start(quick, slow, &fail, &state.checkpoints.damage).map_err(failed)?;
         let rows = Rows::start(single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
         *state.checkpoints.rows.lock() = Some(rows);
@@ -202,9 +206,10 @@ impl<S: StateMachine> Driver<S> {
             restore_heard: now.mono,
             node,
             background,
+            fetches,
             log,
             logging_since: None,
-            threads: [log_thread, checkpoint_thread],
+            threads: [log_thread, checkpoint_thread, fetch_thread],
             proposed: BTreeMap::new(),
             replies: Vec::new(),
             leader_since: BTreeMap::new(),
@@ -249,8 +254,9 @@ impl<S: StateMachine> Driver<S> {
         let gives_up = matches!(outcome, Ok(Some(_)));
         driver.publish(if gives_up { Stage::Starting("joining another cluster".into()) } else { Stage::Stopped });
         *driver.state.checkpoints.rows.lock() = None;
-        let Driver { config, state, prepare, observe, node, background, log, threads, incomplete, .. } = driver;
-        drop((scrub, node, background, log));
+        let Driver { config, state, prepare, observe, node, background, fetches, log, threads, incomplete, .. } =
+            driver;
+        drop((fetches, scrub, node, background, log));
         let ended = threads.map(JoinHandle::join);
         let failure = state.inbox.end_of_loop();
         // Whatever else has failed then is a consequence.
@@ -295,6 +301,7 @@ impl<S: StateMachine> Driver<S> {
                 Halt::Lost(shard, lost) => lost_log(self.folder.as_deref(), shard, lost),
             })?;
             self.write_log(now);
+            self.node.runner.effects.fetches.drain(..).for_each(|job| self.fetches.queue(job));
             self.swap();
             self.measure(begun, applied_before);
             self.state.counters.turns.fetch_add(1, Ordering::Relaxed);
@@ -413,6 +420,7 @@ impl<S: StateMachine> Driver<S> {
             match control {
                 Control::Node(control) => drop(self.take(now, control)),
                 Control::Logged(logged, took) => self.on_logged(now, logged, took),
+                Control::Fetched(result, failure) => self.on_fetched(now, result, failure)?,
                 Control::Recalled(recall) => self.recall.heard = Some(*recall),
                 Control::Transfer(shard, to) => {
                     self.requested_transfers.insert(shard);
@@ -588,6 +596,32 @@ impl<S: StateMachine> Driver<S> {
         self.take(now, NodeControl::Logged(logged, Millis(took.as_millis() as u64)));
     }
 
+    /// Ends a fetch. The node continues with a damaged or locked checkpoint file, and stops after any other failure.
+    fn on_fetched(&mut self, now: Now, result: FetchResult<S>, failure: Option<StorageError>) -> Result<(), NodeError> {
+        let shard = result.shard;
+        // A failure in a replaced file says nothing about the new one.
+        let Some(Done::Fetched(loaded)) = self.take(now, NodeControl::Fetched(result)) else { return Ok(()) };
+        let invalid = loaded.err().map(|Unreadable(what)| {
+            let file = checkpoint_name(self.folder.as_deref(), shard);
+            StorageError::Damaged { file, offset: None, what }
+        });
+        let Some(failure) = failure.or(invalid) else { return Ok(()) };
+        if matches!(failure, StorageError::Busy { .. }) {
+            tracing::warn!(event = "storage.busy", "{failure}; until it is released, requests that need its rows wait");
+        } else if !self.state.checkpoints.damage.note(&failure) {
+            return Err(NodeError::Storage(failure));
+        }
+        Ok(())
+    }
+
+    /// Lets all threads read a shard's new checkpoint. Call it before the new state machine can fetch.
+    fn replace_readers(&self, shard: ShardId, [fetching, others @ ..]: [Box<dyn RowReader>; READERS]) {
+        self.fetches.replace(shard, fetching);
+        if let Some(rows) = &*self.state.checkpoints.rows.lock() {
+            rows.replace(shard, others);
+        }
+    }
+
     /// Installs the staged parts of a backup that the log has committed.
     fn swap(&mut self) {
         for swap in std::mem::take(&mut self.node.runner.effects.swaps) {
@@ -615,9 +649,7 @@ impl<S: StateMachine> Driver<S> {
         members: Box<Members>,
         readers: [Box<dyn RowReader>; READERS],
     ) {
-        if let Some(rows) = &*self.state.checkpoints.rows.lock() {
-            rows.replace(shard, readers);
-        }
+        self.replace_readers(shard, readers);
         self.on_replaced(shard);
         let Some(Done::Restored(index)) = self.take(now, NodeControl::Restored(shard, machine, members)) else {
             return;
@@ -630,9 +662,7 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn on_installed(&mut self, now: Now, shard: ShardId, machine: Box<S>, readers: [Box<dyn RowReader>; READERS]) {
-        if let Some(rows) = &*self.state.checkpoints.rows.lock() {
-            rows.replace(shard, readers);
-        }
+        self.replace_readers(shard, readers);
         self.on_replaced(shard);
         let Some(Done::Installed(Installed { index, term, took })) =
             self.take(now, NodeControl::Installed(shard, machine))

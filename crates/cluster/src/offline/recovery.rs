@@ -10,7 +10,7 @@ use base::rows::{Changes, Unreadable};
 use base::{Incarnation, Index, Position, ScheduleTime, ShardId, Term};
 use data_encoding::HEXLOWER;
 use replica::forming::{ClusterId, Proposal};
-use replica::{Fault, Member, Members, replay};
+use replica::{Fault, Member, Members, Replay, ReplayError};
 use storage::StorageError;
 pub use storage::aside::checkpoint_file;
 use storage::aside::discard;
@@ -411,18 +411,41 @@ fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<
     let meta = checkpoint.meta()?.ok_or_else(|| damaged(to, "it contains no committed checkpoint"))?;
     let info = ShardInfo { shard, incarnation: from.identity.cluster_incarnation };
     let restored = S::restore(info, &mut *checkpoint.rows());
-    let mut machine = restored.map_err(|Unreadable(what)| damaged(to, &what))?;
+    let machine = restored.map_err(|Unreadable(what)| damaged(to, &what))?;
     let entries = from.log.as_ref().and_then(|log| log.shards.get(&shard)).map_or(&[][..], |log| &log.entries);
     let rest = behind(entries, &meta);
     if rest.is_empty() && operations.is_empty() {
         return Ok(losses);
     }
-    let unknown = |Fault { index, .. }| {
-        damaged(from.path(), &format!("entry {index} of shard {shard} needs a newer release of codeq"))
+    let failed = |error: ReplayError| match error {
+        ReplayError::Fault(Fault { index, .. }) => {
+            damaged(from.path(), &format!("entry {index} of shard {shard} needs a newer release of codeq"))
+        }
+        ReplayError::Unreadable(Unreadable(what)) => damaged(to, &what),
+        ReplayError::Storage(error) => error,
     };
     let members = Members::decode(&meta.configuration).map_err(|_| damaged(to, "its members cannot be decoded"))?;
     let applied = Position { shard, term: meta.term, index: meta.index };
-    let Position { term, index, .. } = replay(applied, &mut machine, &members, rest, &operations).map_err(unknown)?;
+    let mut replay = Replay { machine, applied, members, reader: checkpoint.reader()? };
+    for entry in rest {
+        replay.apply(entry).map_err(failed)?;
+        // Small entries can change many rows, which stay in memory until they are saved.
+        if replay.machine.is_save_overdue() {
+            save(&mut replay, &mut checkpoint, &meta)?;
+        }
+    }
+    replay.correct(&operations).map_err(failed)?;
+    save(&mut replay, &mut checkpoint, &meta)?;
+    Ok(losses)
+}
+
+/// Commits the replayed state, with the members of `meta`.
+fn save<S: StateMachine>(
+    replay: &mut Replay<S>,
+    checkpoint: &mut SqliteCheckpoint,
+    meta: &Meta,
+) -> Result<(), StorageError> {
+    let Replay { machine, applied, .. } = replay;
     machine.freeze();
     let mut complete = false;
     while !complete {
@@ -430,8 +453,9 @@ fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<
         complete = machine.collect(ROWS_AT_ONCE, &mut changes);
         checkpoint.write(&changes)?;
     }
-    checkpoint.commit(&Meta { index, term, ..meta })?;
-    Ok(losses)
+    checkpoint.commit(&Meta { index: applied.index, term: applied.term, configuration: meta.configuration.clone() })?;
+    drop(machine.saved());
+    Ok(())
 }
 
 /// Rows written to a checkpoint in one step.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use base::{Millis, Mono};
 
-/// A disk is hung if one write of the log takes this long.
+/// A disk is hung if one write of the log, or one read of a fetch, takes this long.
 pub const HUNG_AFTER: Millis = Millis(2_000);
 
 /// A disk is slow if its typical sync takes longer, whatever the other disks do.
@@ -24,7 +24,7 @@ const SAMPLES: usize = 5;
 pub struct DiskHealth {
     /// The median of the latest syncs.
     pub sync: Option<Millis>,
-    /// Age of the write in progress.
+    /// Age of the log's write or the fetch's read in progress, whichever is older.
     pub waited: Millis,
     /// Whether its syncs are slow, or several times slower than those of a majority of the voters.
     pub is_slow: bool,

@@ -82,6 +82,7 @@ pub struct Condition {
 
 /// The write of the log that is in progress at a tick.
 pub(crate) struct Backlog {
+    /// See [`DiskHealth::waited`].
     pub(crate) waited: Millis,
     /// Size of the entries that wait behind it, in bytes.
     pub(crate) bytes: u64,
@@ -153,7 +154,7 @@ impl Triage {
             if vitals.is_damaged { &mut others.damaged } else { &mut others.intact }.insert(id);
         }
         let has_intact_voter = members.configuration.voters.iter().any(|id| others.intact.contains(id));
-        let is_replaceable = has_intact_voter && !condition.damaged.is_empty();
+        let is_replaceable = has_intact_voter && (!condition.damaged.is_empty() || replica.is_blocked());
         let cannot_lead = condition.is_full || condition.is_bloated || is_stuck || is_replaceable;
         leadership.bar(cannot_lead || (disk.is_slow && lags_behind_majority));
         leadership.avoid(self.reporting(|other| other.is_damaged || other.is_hung || (other.is_slow && !cannot_lead)));
@@ -163,8 +164,6 @@ impl Triage {
         unable.extend(cannot_store.then_some(self.me));
         replica.set_full(&unable);
         replica.step_back(cannot_store && others_suffice);
-        let is_flooded = backlog.bytes >= BACKLOG_BYTES_MAX;
-        replica.set_congested(disk.is_hung() || is_flooded);
         // The entries that an ill member lacks must not fill the memory of the others.
         let is_any_ill = self.reports.values().any(|other| other.is_hung || other.is_slow);
         replica.trim_logs(condition.is_short_of_memory || is_any_ill);
@@ -172,23 +171,29 @@ impl Triage {
         if condition.is_low_on_memory && !ill.is_empty() {
             replica.keep_no_log_for(&ill);
         }
-        self.rebuild(now, condition, &others, replica);
+        let rebuilding = self.rebuild(now, condition, &others, replica);
+        let is_flooded = backlog.bytes >= BACKLOG_BYTES_MAX;
+        replica.set_congested(disk.is_hung() || is_flooded, &rebuilding);
         is_stuck || (disk.is_hung() && others_suffice)
     }
 
+    /// Returns the shards that want a snapshot.
     fn rebuild<S: StateMachine, C: Client>(
         &mut self,
         now: Now,
         condition: &Condition,
         others: &Others,
         replica: &mut Replica<S, C>,
-    ) {
+    ) -> BTreeSet<ShardId> {
+        let mut rebuilding = BTreeSet::new();
         self.rebuilds.retain(&condition.damaged);
         for shard in replica.shards() {
             let may_wait = condition.damaged.contains(&shard)
                 && others.can_spare(self.me, replica.leader(shard), &replica.members(shard).configuration);
             let is_wanted = self.rebuilds.is_on(now.mono, shard, may_wait, condition.checkpoint_bytes);
             replica.want_snapshot(shard, is_wanted);
+            rebuilding.extend(is_wanted.then_some(shard));
         }
+        rebuilding
     }
 }

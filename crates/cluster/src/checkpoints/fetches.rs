@@ -1,0 +1,66 @@
+//! The thread that reads the rows which state machines have left in their checkpoints. Entries wait for it, so it does
+//! nothing else.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::JoinHandle;
+
+use base::ShardId;
+use base::machine::StateMachine;
+use replica::FetchJob;
+use storage::checkpoint::RowReader;
+
+use crate::driver::inbox::{Control, Inbox};
+
+/// Both kinds share a queue, so each state machine reads the file from which it was restored.
+enum Request<S> {
+    Fetch(FetchJob<S>),
+    Replace(ShardId, Box<dyn RowReader>),
+}
+
+/// The queue of fetches from the loop. Each state machine has at most one in it.
+pub(crate) struct Fetches<S>(Sender<Request<S>>);
+
+impl<S: StateMachine> Fetches<S> {
+    /// Starts the thread. It ends when the value is dropped.
+    pub(crate) fn start(
+        readers: BTreeMap<ShardId, Box<dyn RowReader>>,
+        inbox: Arc<Inbox<S>>,
+    ) -> std::io::Result<(Fetches<S>, JoinHandle<()>)> {
+        let (sender, requests) = channel();
+        let thread = std::thread::Builder::new().name("codeq-fetch".into());
+        Ok((Fetches(sender), thread.spawn(move || run(readers, &requests, &inbox))?))
+    }
+
+    pub(crate) fn queue(&self, job: FetchJob<S>) {
+        self.send(Request::Fetch(job));
+    }
+
+    /// Lets the later fetches of a shard read its new checkpoint.
+    pub(crate) fn replace(&self, shard: ShardId, reader: Box<dyn RowReader>) {
+        self.send(Request::Replace(shard, reader));
+    }
+
+    fn send(&self, request: Request<S>) {
+        // If the thread has ended, the next turn notices it.
+        let _ = self.0.send(request);
+    }
+}
+
+fn run<S: StateMachine>(
+    mut readers: BTreeMap<ShardId, Box<dyn RowReader>>,
+    requests: &Receiver<Request<S>>,
+    inbox: &Inbox<S>,
+) {
+    for request in requests {
+        match request {
+            Request::Fetch(job) => {
+                let reader = readers.get_mut(&job.shard).expect("every shard has a checkpoint");
+                let (result, read) = reader.fetch(|rows| job.run(rows));
+                inbox.control(Control::Fetched(result, read.err()));
+            }
+            Request::Replace(shard, reader) => drop(readers.insert(shard, reader)),
+        }
+    }
+}
