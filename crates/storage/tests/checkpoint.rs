@@ -55,6 +55,19 @@ fn many_rows_of_a_table_are_written_in_order() {
     });
 }
 
+/// Goal: deletions that share a statement spare the rows between and beside them.
+#[test]
+fn consecutive_rows_are_deleted_exactly() {
+    with_each("consecutive", |checkpoint| {
+        let mut changes = things(0..100);
+        (84..99).chain(1..80).chain([82, 5]).for_each(|key| changes.delete(THINGS, 0, key));
+        checkpoint.write(&changes).expect("it is written");
+        checkpoint.commit(&meta(2)).expect("it is written");
+        let keys: Vec<_> = dump(&mut *checkpoint.rows()).into_iter().map(|(_, _, key, _)| key).collect();
+        assert_eq!(keys, [0, 80, 81, 83, 99]);
+    });
+}
+
 #[test]
 fn slices_come_with_their_first_row_and_go_as_a_whole() {
     with_each("slices", |checkpoint| {

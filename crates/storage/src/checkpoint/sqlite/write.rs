@@ -11,6 +11,9 @@ use crate::StorageError;
 /// between them.
 const ROWS_PER_STATEMENT: usize = 64;
 
+/// Number of consecutive keys from which one statement deletes their rows faster than a statement for each.
+const RANGE_KEYS_MIN: usize = 8;
+
 /// SQLite's limit for the parameters of a statement.
 const PARAMETERS_MAX: usize = 32_766;
 
@@ -70,12 +73,24 @@ impl SqliteCheckpoint {
         let name = name(&self.schema, table, slice);
         let prepare = |sql: String| self.connection.prepare_cached(&sql).map_err(&failed);
         let of_owned = InPlace::of_owner(&self.schema, table).map(|(in_place, _)| in_place.delete_owned(&name));
+        let has_owners = of_owned.is_some();
         let statements = of_owned.into_iter().chain([format!("DELETE FROM {name} WHERE key = ?")]);
         let mut statements: Vec<_> = statements.map(prepare).collect::<Result<_, _>>()?;
         let is_source = InPlace::of(&self.schema).is_some_and(|in_place| in_place.source == table);
-        for key in keys.filter(|key| !(is_source && self.owned.borrow().contains(key))) {
-            for statement in &mut statements {
-                statement.execute([key]).map_err(&failed)?;
+        let mut keys: Vec<i64> = keys.filter(|key| !(is_source && self.owned.borrow().contains(key))).collect();
+        keys.sort_unstable();
+        let runs = keys.chunk_by(|key, next| key.checked_add(1) == Some(*next));
+        // The journal of a statement is in memory.
+        for run in runs.flat_map(|run| run.chunks(ROWS_PER_STATEMENT)) {
+            if run.len() >= RANGE_KEYS_MIN && !has_owners {
+                let mut statement = prepare(format!("DELETE FROM {name} WHERE key BETWEEN ? AND ?"))?;
+                statement.execute([run[0], run[run.len() - 1]]).map_err(&failed)?;
+                continue;
+            }
+            for &key in run {
+                for statement in &mut statements {
+                    statement.execute([key]).map_err(&failed)?;
+                }
             }
         }
         Ok(())
