@@ -453,7 +453,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
     }
 
-    /// Returns whether followers may have applied entries that this leader has not, because its sync or fetch is slower.
+    /// Returns whether followers may have applied entries that this leader has not, because its own disk is slower.
     /// Its state then decides no request.
     fn lags(&self) -> bool {
         self.status.commit > self.applied
