@@ -156,7 +156,7 @@ pub(super) fn walk_after(
     (rank, key): Position,
     visit: &mut RowVisitor<'_>,
 ) -> Result<(), Unreadable> {
-    let after = Some((rank as i64, key as i64));
+    let after = Some((i64::try_from(rank).unwrap_or(i64::MAX), key as i64));
     let Some((order, name)) = of else { return rows.walk(&IndexRange { after, ..live_range("expiry", &[]) }, visit) };
     let (index, kind) = match order {
         Order::Ready(priority) => ("ready", Value::Int(priority.into())),

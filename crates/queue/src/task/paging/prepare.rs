@@ -54,6 +54,10 @@ impl TaskStore {
 
     /// Keeps the tasks of a waiting entry or query in memory, and has the next fetch look for the unknown ones.
     fn name(&mut self, reach: &Reach<'_>) {
+        // What waits is repeated after the fetch.
+        if self.paging.is_fetching {
+            return;
+        }
         for (key, scope) in &reach.tasks {
             self.paging.named.entry(key.0).and_modify(|widest| *widest = (*widest).max(*scope)).or_insert(*scope);
         }
