@@ -3,6 +3,7 @@
 
 mod grown;
 mod look;
+mod lookup;
 mod support;
 
 use base::Index;
@@ -51,6 +52,19 @@ fn many_rows_of_a_table_are_written_in_order() {
         checkpoint.commit(&meta(2)).expect("it is written");
         let rows = |table, slice| (0..50).map(move |key| (table, slice, key, format!("thing {key}")));
         assert_eq!(dump(&mut *checkpoint.rows()), rows(THINGS, 0).chain(rows(OLD, 1)).collect::<Vec<_>>());
+    });
+}
+
+/// Goal: deletions that share a statement spare the rows between and beside them.
+#[test]
+fn consecutive_rows_are_deleted_exactly() {
+    with_each("consecutive", |checkpoint| {
+        let mut changes = things(0..100);
+        (84..99).chain(1..80).chain([82, 5]).for_each(|key| changes.delete(THINGS, 0, key));
+        checkpoint.write(&changes).expect("it is written");
+        checkpoint.commit(&meta(2)).expect("it is written");
+        let keys: Vec<_> = dump(&mut *checkpoint.rows()).into_iter().map(|(_, _, key, _)| key).collect();
+        assert_eq!(keys, [0, 80, 81, 83, 99]);
     });
 }
 

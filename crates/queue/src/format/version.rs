@@ -72,6 +72,7 @@ impl Op<'_> {
             Op::PostponeDeletion(_)
             | Op::ResetTime
             | Op::Conserve(_)
+            | Op::AllowPaging { .. }
             | Op::SetStorageQuota { .. }
             | Op::Declare(_)
             | Op::Readmit(_)
@@ -140,6 +141,7 @@ impl TaskMetadata {
             ordering_key: _,
             fairness_key: _,
             batch,
+            starts_batch,
             error,
             saved,
             logs,
@@ -147,6 +149,7 @@ impl TaskMetadata {
         latest([
             (retry.is_some(), retry.unwrap_or_default().since()),
             (batch.is_some(), batch.as_deref().map_or(ALWAYS, BatchPart::since)),
+            (*starts_batch, V0_5),
             (error.is_some(), V0_4),
             (!saved.is_empty(), V0_4),
             (logs.is_some(), V0_4),

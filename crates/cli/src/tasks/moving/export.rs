@@ -25,7 +25,7 @@ use crate::tasks::pages::{Pages, parse};
 use crate::tasks::received::{Members, ReceivedTask};
 
 /// The fields of a schedule beside its task.
-const RULE: [&str; 7] = ["cron", "intervalSeconds", "timeZone", "missed", "overlap", "startAt", "endAt"];
+const RULE: [&str; 8] = ["cron", "intervalSeconds", "timeZone", "missed", "overlap", "batch", "startAt", "endAt"];
 
 #[derive(Args)]
 pub(crate) struct ExportArgs {
@@ -171,7 +171,8 @@ impl Export<'_> {
         if live_tasks(queue) == 0 {
             return Ok(0);
         }
-        QueueExport::new(self.client, file, name, self.args.force).run().await
+        let directory = self.args.file.with_file_name(".");
+        QueueExport::new(self.client, file, &directory, name, self.args.force)?.run().await
     }
 
     /// Fails, or warns with `--force`, if tasks for the exported queues wait in batches.
