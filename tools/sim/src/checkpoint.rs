@@ -7,8 +7,12 @@ use std::mem::take;
 use std::sync::Arc;
 
 use base::Index;
+use base::codec::Malformed;
+use base::machine::{ShardInfo, StateMachine};
 use base::rng::SplitMix;
-use base::rows::{Changes, RowSource};
+use base::rows::{Changes, IndexRange, Row, RowLookup, RowSource, RowVisitor, TableId, Unreadable};
+use queue::QueueMachine;
+use replica::transfer::refused;
 use storage::StorageError;
 use storage::checkpoint::{Checkpoint, MemoryCheckpoint, Meta, RowReader, Snapshots, Staged};
 
@@ -62,6 +66,14 @@ impl SimCheckpoint {
         last(&self.durable) < self.found
     }
 
+    /// Installs a snapshot or a backup, and returns its state. Unlike a staged file, staged rows in memory have no
+    /// lookup, so the state is read from the checkpoint.
+    pub(crate) fn replace(&mut self, info: ShardInfo, staged: Staged) -> Result<QueueMachine, StorageError> {
+        let meta = staged.meta().clone();
+        self.install(staged)?;
+        QueueMachine::restore(info, &mut *self.rows()).map_err(|Unreadable(what)| refused(&meta, what))
+    }
+
     /// Makes the first `count` transactions durable.
     fn sync(&mut self, count: usize) -> Result<(), StorageError> {
         for (changes, meta) in self.unsynced.drain(..count) {
@@ -78,7 +90,8 @@ impl Checkpoint for SimCheckpoint {
     }
 
     fn rows(&mut self) -> Box<dyn RowSource + '_> {
-        self.cached.rows()
+        let reader = self.cached.reader().expect("rows in memory can be read");
+        Box::new(IndexedRows { rows: self.cached.rows(), reader, found: None })
     }
 
     fn write(&mut self, changes: &Changes) -> Result<(), StorageError> {
@@ -116,6 +129,39 @@ impl Checkpoint for SimCheckpoint {
         self.cached.install(staged)?;
         self.durable = copy_of(&self.cached)?;
         Ok(())
+    }
+}
+
+/// Rows with a lookup, as SQLite has them, so that a restore leaves a backlog unread.
+struct IndexedRows<'a> {
+    rows: Box<dyn RowSource + 'a>,
+    reader: Box<dyn RowReader>,
+    /// The row that was last found by its key.
+    found: Option<Vec<u8>>,
+}
+
+impl RowSource for IndexedRows<'_> {
+    fn for_each(
+        &mut self,
+        table: TableId,
+        visit: &mut dyn FnMut(u32, i64, Row<'_>) -> Result<(), Malformed>,
+    ) -> Result<(), Unreadable> {
+        self.rows.for_each(table, visit)
+    }
+
+    fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
+        Some(self)
+    }
+}
+
+impl RowLookup for IndexedRows<'_> {
+    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Row<'_>>, Unreadable> {
+        self.found = self.reader.fetch(|rows| rows.get(table, slice, key).map(|row| Some(row?.0.to_vec()))).0?;
+        Ok(self.found.as_deref().map(Row))
+    }
+
+    fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), Unreadable> {
+        self.reader.fetch(|rows| rows.walk(range, visit)).0
     }
 }
 

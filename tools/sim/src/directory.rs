@@ -101,7 +101,7 @@ pub(crate) struct Directory {
     pub written: BTreeMap<ShardId, WrittenLog>,
     /// When its data was damaged. The process may refuse to start.
     pub damaged: Option<u64>,
-    /// The shards whose checkpoints the node knows to be damaged. Their rows can still be read.
+    /// The shards whose checkpoints the node knows to be damaged. Only fetches fail to read their rows.
     pub rotten: BTreeSet<ShardId>,
     /// It replaces a lost one.
     pub replaces: bool,

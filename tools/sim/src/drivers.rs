@@ -34,6 +34,7 @@ pub(crate) const DUTIES: &[Duty] = &[
     Duty { is_enabled: |options| options.batches > 0, interval: 100_000, perform: World::run_batches },
     Duty { is_enabled: |options| options.pressure > 0, interval: 300_000, perform: World::run_pressure },
     Duty { is_enabled: |options| options.upgrade_ms > 0, interval: 5_000_000, perform: World::run_upgraded },
+    Duty { is_enabled: Options::has_paging, interval: 1_000_000, perform: World::run_paging },
 ];
 
 /// Delay after a failed try of a callback, and the last try.
@@ -158,7 +159,7 @@ impl World {
             Answer::NotLive { dropped } => self.nodes[n].directory.find_ended(callback.task, &dropped),
             _ => None,
         };
-        // A redriven task has no record.
+        // A redriven task has no record. That also holds if it is paged out, so the query needs no fetch.
         let mut record = Vec::new();
         let mut ended_at = Index(0);
         if let Some((mut view, at)) = view.and_then(|view| Some((view.clone(), view.ended_at?))) {

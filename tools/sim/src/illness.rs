@@ -83,10 +83,15 @@ impl World {
         Ok(())
     }
 
+    /// Whether all checkpoints are intact, and enough voters could replace one.
+    pub(crate) fn may_rot(&self) -> bool {
+        let are_intact = self.nodes.iter().all(|node| node.directory.rotten.is_empty());
+        are_intact && self.group(RECORDS).is_some_and(|group| group.voters.len() >= VOTERS_MIN)
+    }
+
     /// Lets a node find that one of its checkpoints is damaged, if all others are intact.
     pub(crate) fn rot(&mut self, n: usize) -> Result<(), String> {
-        let is_only = self.nodes.iter().all(|node| node.directory.rotten.is_empty());
-        if !is_only || self.group(RECORDS).is_none_or(|group| group.voters.len() < VOTERS_MIN) {
+        if !self.may_rot() {
             return Err("no intact member could replace it".into());
         }
         let shard = ShardId(self.faults.rng.below(self.options.shards) as u16);

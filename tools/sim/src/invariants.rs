@@ -15,8 +15,8 @@ use queue::{Answer, Query, QueueMachine};
 use replica::{Role, ShardStatus};
 
 use crate::clock::EPOCH_MS;
-use crate::observed::{Committed, FIRST_ENTRY, Progress};
-use crate::process::Replica;
+use crate::observed::{Committed, Deadline, FIRST_ENTRY, Progress};
+use crate::process::{Replica, usage};
 use crate::upgrade;
 use crate::world::World;
 
@@ -237,10 +237,20 @@ impl World {
             return self.blame("I8", n, at, "has skipped an entry");
         }
         let has_upgrade = self.options.upgrade_ms > 0;
-        let Some(machine) = self.process(n).machine(at.0) else { return };
-        let features = if has_upgrade { upgrade::hash(machine) } else { 0 };
-        let (state, past) = (hash(machine), past_deadline(machine.next_due(), machine.stamps()));
+        let Some(machine) = self.process(n).machine(at.0) else {
+            self.process(n).paged.remove(&at.0);
+            return;
+        };
+        let usage = has_upgrade.then(|| usage(machine));
+        let features = usage.as_ref().map_or(0, |usage| upgrade::hash(machine, usage));
+        let paged = usage.map_or(0, |usage| usage.paged_tasks);
+        let due = machine.next_due();
+        let deadline = Deadline { time: due.schedule.map_or(u64::MAX, |time| time.0), is_exact: paged == 0 };
+        let (state, past) = (hash(machine, due), past_deadline(due, machine.stamps()));
         let (schedule, passed) = (machine.stamps().schedule.0, self.time / 1_000);
+        if self.process(n).paged.insert(at.0, paged).is_some_and(|before| paged > before) {
+            self.reach("evicted");
+        }
         if schedule > EPOCH_MS + passed + passed * AHEAD_MAX.0 / 100 + AHEAD_MAX.1 + self.faults.jumped {
             return self.blame("T1", n, at, &format!("is {} ms ahead of the true time", schedule - EPOCH_MS - passed));
         }
@@ -253,9 +263,12 @@ impl World {
         }
         let members = u64::from(crc32c(0, &self.process(n).node.runner.replica.members(at.0).encode()));
         let hash = mix_all(&[state, features, members]);
-        let (known, first) = *self.observed.states.entry(at).or_insert((hash, n));
-        if known != hash {
-            self.blame("I5", n, at, &format!("differs from n{}", first + 1));
+        let (known, known_deadline, first) = self.observed.states.entry(at).or_insert((hash, deadline, n));
+        if *known != hash {
+            let what = format!("differs from n{}", *first + 1);
+            self.blame("I5", n, at, &what);
+        } else if !known_deadline.merge(deadline) {
+            self.blame("I5", n, at, "has another deadline on the schedule clock than other nodes");
         }
     }
 
@@ -317,13 +330,11 @@ fn past_deadline(due: NextDue, stamps: Stamps) -> Option<u64> {
     lease.or(schedule).filter(|_| !due.overdue)
 }
 
-/// A hash of the clocks, the deadlines, and the statistics of all queues and bulk operations.
-fn hash(machine: &QueueMachine) -> u64 {
+/// A hash of the clocks, the deadline on the lease clock, and the statistics of all queues and bulk operations.
+fn hash(machine: &QueueMachine, due: NextDue) -> u64 {
     let stamps = machine.stamps();
-    let due = machine.next_due();
     let mut parts = vec![stamps.lease.0, stamps.schedule.0];
     parts.push(due.lease.map_or(0, |time| time.0 + 1));
-    parts.push(due.schedule.map_or(0, |time| time.0 + 1));
     if let (Answer::Queues(queues), _) = machine.query(&Query::Queues) {
         for queue in queues {
             parts.push(u64::from(crc32c(0, queue.command.as_bytes())));

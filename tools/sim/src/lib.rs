@@ -10,7 +10,7 @@
 //! 3. `clients` send each `request`, and `edge` takes it through the cluster.
 //! 4. `network`, [`disk`], `checkpoint` and `clock` replace the environment.
 //! 5. `faults` is the nemesis, which speaks the language of [`script`]. `illness` has the faults of nodes that run on.
-//!    `pressure` makes room scarce.
+//!    `pressure` makes room scarce, and `paging` leaves tasks on disk.
 //! 6. `invariants` compares every step with what `observed` has recorded.
 //! 7. [`run`] performs a run. [`record`] and `export` translate it for the judge, and `restores` restores a backup
 //!    after it.
@@ -33,6 +33,7 @@ mod meeting;
 mod network;
 mod observed;
 pub mod options;
+mod paging;
 mod pressure;
 mod process;
 mod random;

@@ -68,9 +68,10 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     elected-early schedule-ended reported-hung reported-slow incomplete-log rebuilt \
     refused-memory refused-disk refused-quota left-out pressure-repeat pressure-drained conserving overdue-leader \
     overdue-follower overdue-waits K30-key K30-barred K30-room K30-delayed batch-upgraded batch-held batch-rerun \
-    batch-skipped batch-superseded batch-recognised";
+    batch-skipped batch-superseded batch-recognised evicted entry-waited query-waited paged-start paged-install \
+    fetch-hung fetch-damaged fetch-outdated";
 
-/// The seeds that once failed. They have `pressure` and an `upgrade` only if these words follow their numbers.
+/// The seeds that once failed. They have `pressure`, an `upgrade` and `paging` only if their lines say so.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
 
 /// Returns these seeds, each with the rest of its line.
@@ -146,6 +147,7 @@ fn options(seed: u64, arguments: &Arguments) -> Options {
         if let Some((_, words)) = regressions().find(|(known, _)| *known == seed) {
             options.pressure *= u64::from(words.contains("pressure"));
             options.upgrade_ms *= u64::from(words.contains("upgrade"));
+            options.paging *= u64::from(words.contains("paging"));
         }
         arguments.sets.iter().try_for_each(|set| options.set(set))?;
         Ok(options)

@@ -26,8 +26,8 @@ pub(crate) struct Observations {
     pub leaders: BTreeMap<(ShardId, Term), u64>,
     /// Terms that began with an early election.
     pub early: BTreeSet<(ShardId, Term)>,
-    /// Hashes of the state after each entry, with the first node that had it.
-    pub states: BTreeMap<(ShardId, u64), (u64, usize)>,
+    /// Hashes of the state after each entry, with its deadline and the first node that had it.
+    pub states: BTreeMap<(ShardId, u64), (u64, Deadline, usize)>,
     /// The entries that have left a deadline in the past, by that deadline.
     pub past_deadlines: BTreeMap<(ShardId, u64), BTreeSet<u64>>,
     /// The last entry with a checked reply.
@@ -52,6 +52,25 @@ pub(crate) struct Committed {
     pub node: usize,
     /// The term of the leader at that time. The entry itself may be older.
     pub known_in: Term,
+}
+
+/// When a state has work again on the schedule clock.
+#[derive(Clone, Copy)]
+pub(crate) struct Deadline {
+    /// In ms. The maximum means never.
+    pub time: u64,
+    /// A node with tasks that are paged out knows only a lower bound of their expiries.
+    pub is_exact: bool,
+}
+
+impl Deadline {
+    /// Adds what another node knows of the same state. Returns false if the two contradict each other.
+    pub(crate) fn merge(&mut self, other: Deadline) -> bool {
+        let time = self.time.max(other.time);
+        let agree = [*self, other].iter().all(|deadline| !deadline.is_exact || deadline.time == time);
+        *self = Deadline { time, is_exact: self.is_exact || other.is_exact };
+        agree
+    }
 }
 
 /// How far a process has applied the log of a shard.

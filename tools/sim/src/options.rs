@@ -190,6 +190,10 @@ options! {
     pressure: calm 0, drawn 0;
     /// Time from which nodes propose what version 0.5 does; 0: never. It has a generator of its own, too.
     upgrade_ms: calm 0, drawn 0;
+    /// 1: after the upgrade, nodes keep tasks only in their checkpoints. It also has a generator of its own.
+    paging: calm 0, drawn 0;
+    /// Probability that a fetch finds its checkpoint damaged.
+    bad_rows: calm 0, drawn 2_000, class "bit-flips";
 }
 
 /// A recurring fault.
@@ -275,7 +279,13 @@ impl Options {
             1 => 1,
             _ => between(&mut rng, 2_000, options.storm_ms / 2),
         };
+        options.paging = u64::from(!SplitMix::new(mix_all(&[seed, 6])).one_in(8));
         Ok(options)
+    }
+
+    /// Whether the run has paging, which needs the upgrade.
+    pub(crate) fn has_paging(&self) -> bool {
+        self.paging > 0 && self.upgrade_ms > 0
     }
 
     /// Disables a class of faults.

@@ -114,7 +114,7 @@ impl World {
         if admitted.is_empty() { Err(Unavailable::Overloaded) } else { Ok(admitted) }
     }
 
-    /// Unlike the server, the node reads its own state without asking the leader.
+    /// Unlike the server, the node reads its own state without asking the leader, and fetches no task.
     fn is_repeat(&mut self, n: usize, shard: ShardId, operation: &[u8]) -> bool {
         let operations: Vec<Box<[u8]>> = vec![operation.into()];
         let answer = self.process(n).query(shard, &Query::Repeats(operations.into()));

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use base::machine::StateMachine;
 use base::rng::SplitMix;
 use base::{Mono, ShardId};
-use queue::admission::Pressure;
+use queue::admission::{Pressure, ShardUsage};
 use queue::bulk::BulkId;
 use queue::{Answer, Query, QueueMachine};
 use replica::forming::{ClusterId, Forming};
@@ -82,6 +82,8 @@ pub(crate) struct Process {
     /// Bulk operations that it runs.
     pub running_bulk: BTreeSet<(ShardId, BulkId)>,
     pub jobs: JobQueue,
+    /// Number of tasks that were paged out at the last check of each current state.
+    pub paged: BTreeMap<ShardId, u64>,
     /// What the thread of the log has in a server.
     pub log: LogWriter<SimDisk>,
     /// When the job of the log in progress began.
@@ -114,7 +116,12 @@ pub(crate) struct Inbox {
 
 impl Inbox {
     pub(crate) fn is_empty(&self) -> bool {
-        self.controls.is_empty() && self.messages.is_empty() && self.requests.values().all(VecDeque::is_empty)
+        self.controls.is_empty() && !self.has_traffic()
+    }
+
+    /// Whether messages or requests wait.
+    pub(crate) fn has_traffic(&self) -> bool {
+        !self.messages.is_empty() || !self.requests.values().all(VecDeque::is_empty)
     }
 
     /// Returns a value. The process handles `event` at the end of the turn in which the value is dropped.
@@ -137,7 +144,7 @@ impl Process {
         self.node.runner.replica.machine(shard)
     }
 
-    /// Answers a query from the state of a shard, if it has one.
+    /// Answers a query from the state of a shard, if it has one. It finds no task that is paged out.
     pub(crate) fn query(&self, shard: ShardId, query: &Query) -> Option<Answer> {
         Some(self.machine(shard)?.query(query).0)
     }
@@ -146,6 +153,12 @@ impl Process {
     pub(crate) fn has_leases(&self, shard: ShardId) -> bool {
         self.machine(shard).is_some_and(|machine| machine.next_due().lease.is_some())
     }
+}
+
+/// What a shard keeps in memory and on disk.
+pub(crate) fn usage(machine: &QueueMachine) -> ShardUsage {
+    let (Answer::Usage(usage), _) = machine.query(&Query::Usage) else { panic!("each query has its own answer") };
+    usage
 }
 
 /// What runs on a node.

@@ -25,7 +25,7 @@ use crate::drivers::DUTIES;
 use crate::illness::REPORT_INTERVAL;
 use crate::observed::FIRST_ENTRY;
 use crate::options::Options;
-use crate::process::{Inbox, JobQueue, Process, State};
+use crate::process::{Inbox, JobQueue, Process, State, usage};
 use crate::world::World;
 
 /// Minimum length of a lease, ms.
@@ -37,6 +37,9 @@ const SAVES_MAX: [Footprint; 3] = [
     Footprint { memory: 2 << 10, disk: 256 << 10 },
     Footprint { memory: 8 << 10, disk: 64 << 10 },
 ];
+
+/// The memory for tasks in a run with paging, by node, in bytes: none, enough for a few, and no limit.
+const RESIDENT_BYTES_MAX: [u64; 3] = [0, 2 << 10, u64::MAX];
 
 /// The queue settings of a run.
 pub(crate) fn policy(options: &Options) -> Policy {
@@ -65,6 +68,9 @@ pub(crate) fn prepare(options: &Options, n: usize, machine: &mut QueueMachine) {
     machine.limit_batches(crate::batches::LIMITS);
     if options.pressure > 0 {
         machine.limit_saves(SAVES_MAX[n % SAVES_MAX.len()]);
+    }
+    if options.has_paging() {
+        machine.limit_resident(RESIDENT_BYTES_MAX[n % RESIDENT_BYTES_MAX.len()]);
     }
 }
 
@@ -213,6 +219,7 @@ impl World {
             (is_torn && shards.values().any(continues), "K10"),
             (has_space && std::mem::take(&mut directory.was_full), "K12"),
             (!is_new && shards.values().any(is_changing), "K11"),
+            (shards.values().any(|restored| usage(&restored.machine).paged_tasks > 0), "paged-start"),
         ];
         let id = directory.id;
         let founding = directory.accepted.clone();
@@ -235,6 +242,7 @@ impl World {
             whereabouts: BTreeMap::new(),
             running_bulk: BTreeSet::new(),
             jobs: JobQueue::default(),
+            paged: BTreeMap::new(),
             log: LogWriter::new(wal),
             logging_since: None,
             reported: (Vitals::default(), 0),

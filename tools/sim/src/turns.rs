@@ -5,13 +5,13 @@ use std::mem::take;
 
 use base::Millis;
 use base::machine::ShardInfo;
+use replica::node::Done;
 use replica::restores::settle;
-use replica::transfer::load;
 use replica::{EventKind, GroupEvent, Halt, Job, LogJob, Now, Transition, Write};
 use storage::checkpoint::Checkpoint;
 
 use crate::checkpoint::stage;
-use crate::process::{Control, Node, State};
+use crate::process::{Control, Node, State, usage};
 use crate::restores::IN_MEMORY;
 use crate::start::prepare;
 use crate::world::World;
@@ -72,6 +72,7 @@ impl World {
             event(self);
         }
         self.begin_job(n);
+        self.begin_fetches(n);
         self.rest(n)
     }
 
@@ -111,7 +112,7 @@ impl World {
     }
 
     /// Plans the end of a step that needs the disk. A hung disk delays it. The node stops if the step fails.
-    fn after_disk(
+    pub(crate) fn after_disk(
         &mut self,
         n: usize,
         length: u64,
@@ -122,7 +123,7 @@ impl World {
     }
 
     /// Draws the time of a step with this mean time.
-    fn duration(&mut self, n: usize, mean: u64) -> u64 {
+    pub(crate) fn duration(&mut self, n: usize, mean: u64) -> u64 {
         let mean = mean * self.slowness(n);
         (mean / 2 + self.rng.below(mean + 1)).min(DISK_MAX)
     }
@@ -140,8 +141,14 @@ impl World {
         let condition = self.process(n).node.is_tick_due(now).then(|| self.condition(n));
         let options = &self.options;
         let State::Running(process) = &mut self.nodes[n].state else { return Ok(()) };
+        let sole_fetch = process.sole_fetch();
+        let mut failed_fetches = Vec::new();
         while let Some(control) = process.inbox.controls.pop_front() {
-            process.node.take(now, control, |machine| prepare(options, n, machine), &mut process.jobs);
+            let fetched = if let Control::Fetched(result) = &control { Some(result.shard) } else { None };
+            let done = process.node.take(now, control, |machine| prepare(options, n, machine), &mut process.jobs);
+            if let Some((shard, Done::Fetched(Err(why)))) = fetched.zip(done) {
+                failed_fetches.push((shard, why.0));
+            }
         }
         if let Some(condition) = &condition {
             process.node.tick(now, condition);
@@ -165,6 +172,12 @@ impl World {
         };
         let begun = process.node.runner.begin(now, seed, &mut process.jobs);
         begun.map_err(|halt| self.halt(n, halt))?;
+        for (shard, why) in failed_fetches {
+            self.check_failed_fetch(n, shard, &why);
+        }
+        if let Some(before) = sole_fetch {
+            self.note_resumed(n, before);
+        }
         self.note_writes(n);
         if let Some(job) = self.process(n).node.runner.write(now) {
             self.begin_logging(n, job)?;
@@ -331,10 +344,10 @@ impl World {
                 directory.checkpoint(shard).show(&meta)?;
                 (Control::Saved(shard, meta.index), "shown")
             }
-            Job::Install(info, mut staged) => {
-                let (shard, machine) = (info.shard, load(info, &mut staged)?);
+            Job::Install(info, staged) => {
+                let shard = info.shard;
                 let (index, term) = (staged.meta().index.0, staged.meta().term);
-                directory.checkpoint(shard).install(*staged)?;
+                let machine = directory.checkpoint(shard).replace(info, *staged)?;
                 let log = directory.log(shard);
                 let committed = |index| self.observed.entry(shard, index).map(|entry| entry.term);
                 let mut behind = log.entries.range(log.applied + 1..);
@@ -346,15 +359,15 @@ impl World {
                     log.entries.clear();
                 }
                 let is_rebuilt = directory.rotten.remove(&shard);
-                self.reach_if(&[(differs, "K05"), (is_rebuilt, "rebuilt")]);
+                let is_paged = usage(&machine).paged_tasks > 0;
+                self.reach_if(&[(differs, "K05"), (is_rebuilt, "rebuilt"), (is_paged, "paged-install")]);
                 (Control::Installed(shard, Box::new(machine)), "installed")
             }
             Job::Restore(_, swap) => {
                 let (_, mut part) = directory.staged.remove(&swap.shard).ok_or("the staged backup is gone")?;
                 let members = settle(&mut part, IN_MEMORY, &swap)?;
-                let mut staged = stage(&part)?;
-                let machine = load(ShardInfo { shard: swap.shard, incarnation: swap.id.incarnation }, &mut staged)?;
-                directory.checkpoint(swap.shard).install(staged)?;
+                let info = ShardInfo { shard: swap.shard, incarnation: swap.id.incarnation };
+                let machine = directory.checkpoint(swap.shard).replace(info, stage(&part)?)?;
                 directory.rotten.remove(&swap.shard);
                 let log = directory.log(swap.shard);
                 log.checkpoint = log.checkpoint.max(swap.index.0);

@@ -5,6 +5,7 @@
 use base::machine::StateMachine;
 use base::rng::mix_all;
 use base::{Index, ShardId};
+use queue::admission::ShardUsage;
 use queue::schedules::Declare;
 use queue::{Answer, Op, Query, QueueMachine, codec};
 
@@ -38,17 +39,15 @@ fn declaration(list: u8) -> Op<'static> {
     Op::Declare(Declare { tenant: "t0", owner: "o0", list: [list; 16] })
 }
 
-/// A hash of the list in effect, and of the numbers of sessions and batches. The statistics of queues show none.
-pub(crate) fn hash(machine: &QueueMachine) -> u64 {
+/// A hash of the list in effect, and of the shard's numbers of live tasks, sessions and batches.
+pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
     let is_in_effect = |list: &u8| {
         let mut bytes = Vec::new();
         codec::encode(&declaration(*list), &mut bytes);
         matches!(machine.query(&Query::Differs(bytes.into())).0, Answer::Differs(Ok(false)))
     };
     let mut parts = vec![u64::from((0..LISTS).find(is_in_effect).unwrap_or(LISTS))];
-    if let (Answer::Usage(usage), _) = machine.query(&Query::Usage) {
-        parts.extend([usage.sessions.count, usage.sessions.forgotten.unwrap_or(0)]);
-    }
+    parts.extend([usage.live_tasks, usage.sessions.count, usage.sessions.forgotten.unwrap_or(0)]);
     if let (Answer::BatchDuties(duties), _) = machine.query(&Query::BatchDuties) {
         parts.extend([u64::from(duties.is_current), duties.resident as u64, duties.not_ended as u64]);
     }
