@@ -31,8 +31,12 @@ pub(crate) struct PlantedArgs {
 /// Folder of the patches.
 pub(crate) const BUGS: &str = "tools/sim/bugs";
 
-/// The first words of a patch that only the operations of version 0.5 reach.
-const NEEDS_UPGRADE: &str = "After the upgrade";
+/// The simulator's options for a patch, by its first words. The first match counts. Paging needs a saved backlog.
+const OPTIONS: [(&str, &str); 3] = [
+    ("With paging", "upgrade_ms=1 paging=1 producers=4 workers=2 checkpoint_ms=500 bad_rows=5000"),
+    ("After the upgrade", "upgrade_ms=1 paging=0"),
+    ("", "upgrade_ms=0 paging=0"),
+];
 
 /// First seed of each search.
 const FROM: u64 = 100;
@@ -52,13 +56,14 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
     let copy = Worktree::new()?;
     println!("| bug | seeds | found by |\n|---|---|---|");
     let mut missed = Vec::new();
-    // The number of seeds that the searches have needed, by the simulator's option `upgrade_ms`.
-    let mut needed: BTreeMap<u64, u64> = BTreeMap::new();
+    // The number of seeds that the searches have needed, by the simulator's options.
+    let mut needed: BTreeMap<&str, u64> = BTreeMap::new();
     for patch in &chosen {
-        let upgrade_ms = u64::from(std::fs::read_to_string(patch)?.starts_with(NEEDS_UPGRADE));
+        let text = std::fs::read_to_string(patch)?;
+        let (_, options) = OPTIONS.into_iter().find(|(words, _)| text.starts_with(words)).expect("the last matches");
         let built = copy.build(patch, if args.unoptimised { "dev" } else { "checked" })?;
-        let found = first_red(&built, args.seeds, upgrade_ms)?;
-        let most = needed.entry(upgrade_ms).or_insert(1);
+        let found = first_red(&built, args.seeds, options)?;
+        let most = needed.entry(options).or_insert(1);
         match &found {
             Some((seeds, _)) => *most = (*most).max(*seeds),
             None => missed.push(name(patch)),
@@ -66,10 +71,10 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
         let (seeds, id) = found.unwrap_or((args.seeds, "nothing".into()));
         println!("| {} | {seeds} | {id} |", name(patch));
     }
-    for (upgrade_ms, most) in needed {
-        let red = first_red(&sim::build()?, most, upgrade_ms)?;
-        ensure!(red.is_none(), "red without any bug, with upgrade_ms={upgrade_ms}: {red:?}");
-        println!("{most} seeds without a bug are green, with upgrade_ms={upgrade_ms}");
+    for (options, most) in needed {
+        let red = first_red(&sim::build()?, most, options)?;
+        ensure!(red.is_none(), "red without any bug, with {options}: {red:?}");
+        println!("{most} seeds without a bug are green, with {options}");
     }
     ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     Ok(())
@@ -93,13 +98,13 @@ fn name(patch: &Path) -> String {
 }
 
 /// Returns the number of seeds until one fails, and the id of the violated property. A seed that hangs violates `hang`.
-fn first_red(sim: &Path, seeds: u64, upgrade_ms: u64) -> Result<Option<(u64, String)>> {
+fn first_red(sim: &Path, seeds: u64, options: &str) -> Result<Option<(u64, String)>> {
     for done in (0..seeds).step_by(SEEDS_PER_PROCESS as usize) {
         let count = SEEDS_PER_PROCESS.min(seeds - done);
         let mut command = Command::new("bash");
         command.args(["-c", &format!("ulimit -S -c 0 -t {PROCESSOR_SECONDS_MAX}; exec \"$0\" \"$@\"")]).arg(sim);
         // Pressure refuses requests, so these seeds would take longer to reach a bug.
-        command.args(["--set", "pressure=0", "--set", &format!("upgrade_ms={upgrade_ms}")]);
+        command.args(["--set", "pressure=0"]).args(options.split(' ').flat_map(|option| ["--set", option]));
         let ended = command.args(["--seed", &(FROM + done).to_string(), "--seeds", &count.to_string()]).output()?;
         let printed = String::from_utf8_lossy(&ended.stdout);
         let red = printed.lines().find_map(|line| {
