@@ -181,9 +181,10 @@ pub mod outbox {
     pub use crate::types::outbox::*;
 }
 
-/// The tables of a checkpoint that contain tasks.
+/// The tables of a checkpoint that contain tasks, and the repair of their sums.
 pub mod checkpoint {
     pub use crate::format::tables::{COMPLETED, DEAD, FAILED, LIVE, PAYLOADS};
+    pub use crate::task::recount::recount;
 }
 
 /// Lists of tasks, read from checkpoints.

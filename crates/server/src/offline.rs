@@ -10,7 +10,11 @@ pub use cluster::backup::{
     Consistency, Manifest, NewFile, SavedGroup, Verdict, WholeFile, consistency, inspect, verify,
 };
 pub use cluster::recovery::{CheckpointFile, Choice, NewCluster, Recovery, Survivor, checkpoint_file, choose};
+use queue::admission::Footprint;
 use queue::{QueueMachine, schema};
+
+/// The memory that a recovery allows for each of: tasks that can be paged out, payloads, and unsaved changes. In bytes.
+const RECOVERY_BYTES_MAX: u64 = 8 << 20;
 
 /// Restores a backup into an empty directory, as a cluster with the single member `node`.
 ///
@@ -58,7 +62,11 @@ pub fn recover(
     sources: &[usize],
     now: ScheduleTime,
 ) -> Result<Recovery, StorageError> {
-    cluster::recovery::recover_with_losses::<QueueMachine>(survivors, target, sources, now)
+    cluster::recovery::recover_prepared(survivors, target, sources, now, |machine: &mut QueueMachine| {
+        machine.limit_resident(RECOVERY_BYTES_MAX);
+        machine.limit_payload_memory(RECOVERY_BYTES_MAX);
+        machine.limit_saves(Footprint { memory: RECOVERY_BYTES_MAX, disk: u64::MAX });
+    })
 }
 
 /// Opens the checkpoint of a shard for reading. The server can be running.

@@ -64,7 +64,11 @@ impl<S: StateMachine> Driver<S> {
         let voters = &self.node.runner.replica.members(RECORDS).configuration.voters;
         let advice = match voters.iter().any(|id| *id != self.state.me && is_intact(id)) {
             true => "this member replaces it with a snapshot while the other voters are running; check the disk",
-            false => "no intact member can replace it; see \"Data is damaged\" in docs/operate/failures.md",
+            false => {
+                "no intact member can replace it; restore a backup, or stop all nodes and give up the damaged rows \
+                 with `codeq recover apply DATA_DIR --drop-damaged` (see \"Data is damaged\" in \
+                 docs/operate/failures.md)"
+            }
         };
         let text = |Finding { file, what, .. }: &Finding| format!("{file} is damaged ({what}), and {advice}");
         let known: BTreeSet<ShardId> = std::mem::replace(&mut self.damaged, found.keys().copied().collect());

@@ -367,6 +367,20 @@ pub fn recover_with_losses<S: StateMachine>(
     sources: &[usize],
     now: ScheduleTime,
 ) -> Result<Recovery, StorageError> {
+    recover_prepared::<S>(survivors, target, sources, now, |_| ())
+}
+
+/// Like [`recover_with_losses`], but calls `prepare` before a state machine applies the log, to limit its memory.
+///
+/// # Errors
+/// A group cannot be read, or the disk failed or is full.
+pub fn recover_prepared<S: StateMachine>(
+    survivors: &[Survivor],
+    target: usize,
+    sources: &[usize],
+    now: ScheduleTime,
+    prepare: fn(&mut S),
+) -> Result<Recovery, StorageError> {
     let Survivor { identity, directory, data, .. } = &survivors[target];
     let peer = address::<S>(data, identity).unwrap_or_default();
     let copy = if data == directory.path() {
@@ -381,7 +395,7 @@ pub fn recover_with_losses<S: StateMachine>(
         let to = directory.path().join(format!("recovered-{shard}.sqlite"));
         // An earlier attempt may have left this file.
         discard(&to)?;
-        losses.extend(stage::<S>(&survivors[*source], shard, &to)?);
+        losses.extend(stage::<S>(&survivors[*source], shard, &to, prepare)?);
         staged.push((shard, to));
     }
     directory.put_in_place(&copy, &staged)?;
@@ -403,7 +417,12 @@ fn address<S: StateMachine>(data: &Path, identity: &Identity) -> Option<String> 
 }
 
 /// Copies a group's checkpoint and applies the log entries after it. Returns what was lost with damaged rows.
-fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<Vec<String>, StorageError> {
+fn stage<S: StateMachine>(
+    from: &Survivor,
+    shard: ShardId,
+    to: &Path,
+    prepare: fn(&mut S),
+) -> Result<Vec<String>, StorageError> {
     CheckpointFile::open(&checkpoint_file(&from.data, shard), S::schema())?.copy_to(to)?;
     let Mended { operations, losses, .. } =
         from.mend.map(|mend| salvage::<S>(to, shard, mend)).transpose()?.unwrap_or_default();
@@ -411,7 +430,8 @@ fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<
     let meta = checkpoint.meta()?.ok_or_else(|| damaged(to, "it contains no committed checkpoint"))?;
     let info = ShardInfo { shard, incarnation: from.identity.cluster_incarnation };
     let restored = S::restore(info, &mut *checkpoint.rows());
-    let machine = restored.map_err(|Unreadable(what)| damaged(to, &what))?;
+    let mut machine = restored.map_err(|Unreadable(what)| damaged(to, &what))?;
+    prepare(&mut machine);
     let entries = from.log.as_ref().and_then(|log| log.shards.get(&shard)).map_or(&[][..], |log| &log.entries);
     let rest = behind(entries, &meta);
     if rest.is_empty() && operations.is_empty() {
@@ -433,10 +453,23 @@ fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<
         if replay.machine.is_save_overdue() {
             save(&mut replay, &mut checkpoint, &meta)?;
         }
+        page(&mut replay).map_err(failed)?;
     }
     replay.correct(&operations).map_err(failed)?;
     save(&mut replay, &mut checkpoint, &meta)?;
     Ok(losses)
+}
+
+/// Lets the state machine evict what is saved, and runs the fetches that it begins meanwhile.
+fn page<S: StateMachine>(replay: &mut Replay<S>) -> Result<(), ReplayError> {
+    while replay.machine.wants_to_page() {
+        if let Some(fetch) = replay.machine.page() {
+            let (fetched, read) = replay.reader.fetch(fetch);
+            read.map_err(ReplayError::Storage)?;
+            fetched(&mut replay.machine).map_err(ReplayError::Unreadable)?;
+        }
+    }
+    Ok(())
 }
 
 /// Commits the replayed state, with the members of `meta`.

@@ -65,6 +65,10 @@ impl Ledger {
         self.tenants.get(tenant).into_iter().flatten().map(|share| share.usage.bytes).sum()
     }
 
+    pub(crate) fn has_share(&self, tenant: &str, slice: u32) -> bool {
+        self.tenants.get(tenant).into_iter().flatten().any(|share| share.place.slice == slice)
+    }
+
     /// Adds the task `key`.
     pub(crate) fn add(&mut self, tenant: &str, place: RecordPlace, key: u64, bytes: u32) {
         let add = |usage: Usage| Usage { tasks: usage.tasks + 1, bytes: usage.bytes + u64::from(bytes) };

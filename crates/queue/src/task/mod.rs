@@ -12,7 +12,7 @@
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
 //! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
 //! | `idempotency`, `sessions`, `retention`, `time` | what outlives a task, also across steps of the clock |
-//! | `rows`, `live_row`, `save`, `restore` | the checkpoint |
+//! | `rows`, `live_row`, `save`, `restore`, `recount` | the checkpoint |
 //! | `paging` | tasks that are only in the checkpoint |
 
 pub(crate) mod context;
@@ -30,6 +30,7 @@ pub(crate) mod pause;
 pub(crate) mod queues;
 pub(crate) mod quotas;
 pub(crate) mod ready;
+pub(crate) mod recount;
 pub(crate) mod restore;
 pub(crate) mod retention;
 pub(crate) mod rows;

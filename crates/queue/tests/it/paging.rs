@@ -202,6 +202,11 @@ impl<'a> Pair<'a> {
         self.paged.shard.machine.limit_due(self.due_per_entry);
         self.seen.partial_starts += u64::from(self.paged.usage().paged_tasks > 0);
         self.compare_rows();
+        // A salvage computes the same sums.
+        let mut recounted = Changes::default();
+        assert_eq!(queue::checkpoint::recount(&mut self.plain.store, &mut recounted), Ok(0));
+        self.plain.store.apply(&recounted).expect("the changes are valid");
+        self.compare_rows();
         self.compare_summaries();
     }
 

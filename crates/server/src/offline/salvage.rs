@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::codec::Malformed;
-use base::rows::{Changes, Row, RowSource, TableId, Unreadable, Value};
+use base::rows::{RowSource, TableId, Unreadable};
 use base::{Incarnation, ShardId};
 use cluster::salvage::{DroppedRow, Mended};
-use queue::checkpoint::{COMPLETED, DEAD, FAILED, LIVE, PAYLOADS};
+use queue::checkpoint::{COMPLETED, DEAD, FAILED, LIVE, PAYLOADS, recount};
 use queue::{Op, TaskId, TaskKey, codec, schema};
 
 /// Cancels live tasks that have lost their payloads, and removes what remains of live tasks that are lost.
@@ -52,9 +51,7 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
             mended.changes.delete(PAYLOADS, 0, key);
         }
     }
-    let mut live_tasks = 0;
     rows.for_each(LIVE, &mut |_, key, row| {
-        live_tasks += 1;
         if without_payload.contains(&key) {
             mended.changes.put(PAYLOADS, 0, key, |row| row.text("null"));
             let (tenant, task) = (row.reader().text()?, TaskKey(key as u64));
@@ -64,8 +61,11 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
         }
         Ok(())
     })?;
-    let has_wrong_sums = dropped.iter().any(|row| [LIVE, FAILED, DEAD, table_id("usage")].contains(&row.table));
-    correct_counts(live_tasks, has_wrong_sums, rows, &mut mended)?;
+    let named = dropped.iter().filter(|row| row.table == LIVE).count() as u64;
+    let vanished = recount(rows, &mut mended.changes)?.saturating_sub(named);
+    if vanished > 0 {
+        mended.losses.push(format!("shard {shard} has lost {vanished} of its live tasks, whose ids are unknown"));
+    }
     Ok(mended)
 }
 
@@ -80,73 +80,6 @@ fn harmless_loss(table: &str) -> Option<&'static str> {
         "usage" => Some("some completed tasks do not count among the stored bytes of their tenant"),
         _ => None,
     }
-}
-
-/// Corrects the number of live tasks in the row of the shard. A shard that pages also has sums, which a start trusts.
-/// If they are wrong, the recovery loads the shard without paging, and then allows it again, which saves new sums.
-fn correct_counts(
-    live_tasks: u64,
-    has_wrong_sums: bool,
-    rows: &mut dyn RowSource,
-    mended: &mut Mended,
-) -> Result<(), Unreadable> {
-    let table = table_id("shard");
-    let column = |name: &str| schema().tables[usize::from(table)].column(name);
-    let mut paging_head = None;
-    rows.for_each(table, &mut |_, key, row| {
-        let mut values = values_of(table, row)?;
-        values[column("live_tasks")] = Value::Int(live_tasks as i64);
-        if has_wrong_sums && let Value::Int(head) = values[column("paging_head")] {
-            paging_head = Some(u32::try_from(head).map_err(|_| Malformed)?);
-            values[column("paging_head")] = Value::Null;
-        }
-        put(table, key, &values, &mut mended.changes);
-        Ok(())
-    })?;
-    let Some(head) = paging_head else { return Ok(()) };
-    let mut operation = Vec::new();
-    codec::encode(&Op::AllowPaging { head }, &mut operation);
-    mended.operations.push(operation);
-    remove_sums(rows, &mut mended.changes)
-}
-
-/// Removes the sums that only a shard with paging has.
-fn remove_sums(rows: &mut dyn RowSource, changes: &mut Changes) -> Result<(), Unreadable> {
-    let (queues, usage) = (table_id("queues"), table_id("usage"));
-    rows.for_each(queues, &mut |_, key, row| {
-        let mut values = values_of(queues, row)?;
-        for name in ["backlog", "dead_letters"] {
-            values[schema().tables[usize::from(queues)].column(name)] = Value::Null;
-        }
-        put(queues, key, &values, changes);
-        Ok(())
-    })?;
-    let mut redrivable = BTreeSet::new();
-    rows.for_each(table_id("slices"), &mut |_, slice, row| {
-        redrivable.extend((row.reader().narrow::<TableId>()? != COMPLETED).then_some(slice));
-        Ok(())
-    })?;
-    rows.for_each(usage, &mut |slice, key, _| {
-        if redrivable.contains(&i64::from(slice)) {
-            changes.delete(usage, slice, key);
-        }
-        Ok(())
-    })
-}
-
-/// Returns a value for each column, also for the added ones that the row omits.
-fn values_of(table: TableId, row: Row<'_>) -> Result<Vec<Value<'_>>, Malformed> {
-    let mut reader = row.reader();
-    let columns = schema().tables[usize::from(table)].columns.iter();
-    columns.map(|_| if reader.is_empty() { Ok(Value::Null) } else { reader.value() }).collect()
-}
-
-fn put(table: TableId, key: i64, values: &[Value<'_>], changes: &mut Changes) {
-    let (original, added) = values.split_at(schema().tables[usize::from(table)].original_columns());
-    changes.put(table, 0, key, |row| {
-        original.iter().for_each(|value| row.value(*value));
-        added.iter().for_each(|value| row.added(*value));
-    });
 }
 
 fn table_id(name: &str) -> TableId {

@@ -1,9 +1,14 @@
 //! A backlog that is only on disk, through the HTTP API.
 
+use std::path::Path;
+
+use base::{Millis, ScheduleTime};
 use config::settings::Settings;
 use harness::until;
 use queue::PAGING_HEAD;
+use rusqlite::Connection;
 use serde_json::{Value, json};
+use server::offline;
 
 use crate::bulk::{ended, numbers};
 use crate::client::{Client, text};
@@ -16,6 +21,15 @@ const TASKS: u64 = 300;
 
 /// The rate of bulk operations, in tasks per second.
 const RATE: u64 = 50_000;
+
+fn settings_with_budget(directory: &Path, budget: Option<u64>) -> Settings {
+    let mut settings = settings_in(directory);
+    settings.limits.memory_budget = budget;
+    settings.limits.batch_create_max = 1_000;
+    settings.limits.batch_claim_max = 100;
+    settings.limits.bulk_rate_max = RATE;
+    settings
+}
 
 /// Creates the tasks of a queue, each with its number as its payload and as a label. Returns their ids.
 async fn fill(client: &Client, command: &str, delay_seconds: u64) -> Vec<String> {
@@ -54,14 +68,7 @@ async fn drain(client: &Client, command: &str, expected: &[u64]) {
 #[tokio::test]
 async fn tasks_on_disk_behave_like_the_others() {
     let directory = tempfile::tempdir().expect("a directory");
-    let with_budget = |budget: Option<u64>| -> Settings {
-        let mut settings = settings_in(directory.path());
-        settings.limits.memory_budget = budget;
-        settings.limits.batch_create_max = 1_000;
-        settings.limits.batch_claim_max = 100;
-        settings.limits.bulk_rate_max = RATE;
-        settings
-    };
+    let with_budget = |budget| settings_with_budget(directory.path(), budget);
     let server = Running::start(with_budget(None)).await;
     let client = server.client();
     let mail = fill(&client, "mail", 0).await;
@@ -101,5 +108,55 @@ async fn tasks_on_disk_behave_like_the_others() {
     drain(&client, "later", &Vec::from_iter(0..TASKS)).await;
     assert_eq!(client.depths("spam").await, [0; 4]);
     client.until_metric(PAGED, 0.0).await;
+    server.stop().await;
+}
+
+/// Goal: a backup, the scrub and the verification of a file each notice a row that has vanished from a backlog. A
+/// salvage gives up that task and a damaged one, and workers get all others in order.
+#[tokio::test]
+async fn a_backlog_with_lost_rows_is_salvaged() {
+    const MISSING: &str = "table live holds 299 tasks and should hold 300";
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path();
+    let change = |statement: &str, number: u64| {
+        let sql = format!("{statement} WHERE key = (SELECT key FROM live ORDER BY key LIMIT 1 OFFSET {number})");
+        assert_eq!(Connection::open(path.join("shard-0.sqlite")).expect("it opens").execute(&sql, []), Ok(1));
+    };
+    let server = Running::start(settings_with_budget(path, None)).await;
+    let mail = fill(&server.client(), "mail", 0).await;
+    server.stop().await;
+    let server = Running::start(settings_with_budget(path, Some(1 << 20))).await;
+    server.client().until_metric(PAGED, (TASKS - u64::from(PAGING_HEAD)) as f64).await;
+    server.stop().await;
+
+    change("DELETE FROM live", 290);
+    for scrub_interval in [Millis(0), Millis(60_000)] {
+        let mut settings = settings_in(path);
+        settings.scrub_interval = scrub_interval;
+        let server = Running::start(settings).await;
+        let client = server.client();
+        if scrub_interval == Millis(0) {
+            client.get("/cluster/snapshot").await.problem(503, "data_damaged");
+        }
+        client.until_alarm("data-damaged", true).await;
+        let alarms = client.get("/cluster/alarms").await.text();
+        assert!(alarms.contains(MISSING) && alarms.contains("--drop-damaged"), "{alarms}");
+        server.stop().await;
+    }
+    let problem = offline::look(path).expect("it is a data directory").groups[0].problem.clone();
+    assert!(problem.as_ref().is_some_and(|problem| problem.contains(MISSING)), "{problem:?}");
+
+    change("UPDATE live SET attempts = 7", 280);
+    let survivor = offline::look_despite_damage(path).expect("it is a data directory");
+    let recovery = offline::recover(&[survivor], 0, &[0], ScheduleTime(0)).expect("it recovers");
+    let damaged = format!("task {} is lost", mail[280]);
+    assert_eq!(recovery.losses, [damaged.as_str(), "shard 0 has lost 1 of its live tasks, whose ids are unknown"]);
+
+    let server = Running::start(settings_with_budget(path, None)).await;
+    let client = server.client();
+    until("the start has left tasks on disk", || client.metric(PAGED), |paged| *paged > 0.0).await;
+    assert_eq!(client.get("/cluster/snapshot").await.status, 200);
+    let others: Vec<u64> = (0..280).chain(281..290).chain(291..TASKS).collect();
+    drain(&client, "mail", &others).await;
     server.stop().await;
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use base::rows::{Schema, TableId};
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::verify::{damaged_keys, verify};
+use crate::checkpoint::sqlite::verify::{damaged_keys, verify_remaining};
 use crate::checkpoint::sqlite::{check_tables, error, index_name, name};
 use crate::connection::open_for_writing;
 
@@ -39,6 +39,6 @@ pub fn drop_damaged_rows(path: &Path, schema: Schema) -> Result<Vec<DroppedRow>,
             dropped.push(DroppedRow { table, key });
         }
     }
-    verify(&connection, path)?;
+    verify_remaining(&connection, path)?;
     Ok(dropped)
 }

@@ -1,4 +1,4 @@
-//! Verifies a whole checkpoint file: its pages, its indexes, and the checksum of every row.
+//! Verifies a whole checkpoint file: its pages, its indexes, the checksum of every row, and the number of live tasks.
 //!
 //! The definition of a table shows where its checksum is. So verification needs no schema, and works for the files of
 //! every release.
@@ -22,13 +22,39 @@ pub fn verify_file(path: &Path) -> Result<(), StorageError> {
 
 /// Verifies the version of a file that the transaction of `connection` sees. Errors name `path`.
 pub(super) fn verify(connection: &Connection, path: &Path) -> Result<(), StorageError> {
-    verify_structure(connection, path)?;
+    verify_remaining(connection, path)?;
+    verify_count(connection, path)
+}
+
+/// Like [`verify`], but accepts that rows are missing.
+pub(super) fn verify_remaining(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    verify_pages_and_catalog(connection, path).map_err(as_damage)?;
     verify_rows(connection, path).map_err(as_damage)
 }
 
 /// Like [`verify`], without the checksums of the rows.
 pub(super) fn verify_structure(connection: &Connection, path: &Path) -> Result<(), StorageError> {
-    verify_pages_and_catalog(connection, path).map_err(as_damage)
+    verify_pages_and_catalog(connection, path).map_err(as_damage)?;
+    verify_count(connection, path)
+}
+
+/// Verifies that the table `live` has as many rows as the table `shard` says, if the file has both. No checksum reveals
+/// a deleted row, and a start does not read a backlog. This reads the pages of `live`, but decodes no row.
+pub(super) fn verify_count(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    let failed = |cause: Error| as_damage(error(path, "read")(cause));
+    for table in ["live", "shard"] {
+        if !connection.table_exists(None, table).map_err(failed)? {
+            return Ok(());
+        }
+    }
+    let number = |sql: &str| connection.query_row(sql, [], |row| row.get::<_, i64>(0)).map_err(failed);
+    let found = number("SELECT count(*) FROM live NOT INDEXED")?;
+    let expected = number("SELECT coalesce((SELECT CAST(live_tasks AS INTEGER) FROM shard), 0)")?;
+    if found != expected {
+        let what = format!("table live holds {found} tasks and should hold {expected}");
+        return Err(StorageError::damaged(&path.display().to_string(), None, what));
+    }
+    Ok(())
 }
 
 fn as_damage(error: StorageError) -> StorageError {
