@@ -52,6 +52,9 @@ pub const UNAPPLIED_BYTES_MAX: u64 = 64 << 20;
 /// it. Otherwise the member would need another snapshot.
 pub const PRESENT_LOG_BYTES_MAX: u64 = 512 << 20;
 
+/// Maximum number of bytes of log entries in a shard's [spill](crate::log::SpillJob).
+pub const SPILL_BYTES_MAX: u64 = 16 << 30;
+
 /// Maximum number of bytes of entries in a consensus message. A larger entry is sent alone.
 pub const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 

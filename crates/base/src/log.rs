@@ -25,3 +25,15 @@ pub struct HardState {
     /// An index known to be committed.
     pub commit: Index,
 }
+
+/// A job for a shard's spill: a temporary list of chunks of entries, which a leader keeps on disk for the members that
+/// receive a snapshot. Its result is `None` after a failure, and otherwise the entries that it has read.
+#[derive(Debug)]
+pub enum SpillJob {
+    /// Append a chunk.
+    Append(Vec<Entry>),
+    /// Read the chunk with this number. The first one has 0.
+    Read(usize),
+    /// Remove all chunks.
+    Clear,
+}

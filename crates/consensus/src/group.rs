@@ -4,6 +4,7 @@ mod early;
 mod guards;
 mod reads;
 mod snapshots;
+mod spills;
 mod syncs;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,6 +21,7 @@ use crate::configuration::{Configuration, MemberChange, decode_changes, encode_c
 use crate::events::{EventRecorder, GroupEvent, MessageSummary, Trigger};
 use crate::log::Log;
 use crate::role::Role;
+use crate::spill::Spilling;
 use crate::timeouts::{TimeoutInputs, election_ticks};
 use crate::unsynced::Unsynced;
 use crate::vacancy::EarlyElection;
@@ -197,6 +199,7 @@ pub struct Group {
     read_serial: u64,
     /// Number of ticks for which this node has led since it applied its own removal.
     removed_ticks: usize,
+    spilling: Spilling,
 }
 
 impl Group {
@@ -273,6 +276,7 @@ impl Group {
             early: EarlyElection::default(),
             read_serial: 0,
             removed_ticks: 0,
+            spilling: Spilling::default(),
         };
         group.tame_timeout();
         Ok(group)
@@ -549,6 +553,7 @@ impl Group {
         let committed = ready.take_committed_entries();
         let snapshot = Some(ready.snapshot()).filter(|snapshot| !snapshot.is_empty()).map(SnapshotOf::from_raft);
         if let Some(snapshot) = &snapshot {
+            self.end_spill();
             self.node.mut_store().install(snapshot.clone());
         }
         self.unsynced.add(&self.node, ticket.0, &entries);
@@ -588,6 +593,7 @@ impl Group {
         let index = checkpoint.index.0;
         assert!(index <= self.node.raft.raft_log.applied, "only applied entries are dropped");
         self.node.mut_store().saved(checkpoint);
+        self.give_up_slow_spill();
         self.compact(|group, member| {
             let is_sent = member.active && !group.spared.contains(&member.id);
             Some(if is_sent { trailing_bytes.max(PRESENT_LOG_BYTES_MAX) } else { trailing_bytes })
@@ -609,7 +615,9 @@ impl Group {
     }
 
     /// Drops the entries that the checkpoint covers, except those that a member lacks, up to `bytes_max` of the member.
+    /// The recipients of the spill get theirs from there.
     fn compact(&mut self, bytes_max: impl Fn(&Group, &Progress) -> Option<u64>) {
+        self.follow_recipients();
         let log = self.node.store();
         let index = log.checkpoint().0;
         let needed_by = |member: &Progress| {
@@ -618,7 +626,8 @@ impl Group {
             let has = member.matched.max(snapshot.unwrap_or_default()).0;
             has.max(bytes_max(self, member).map_or(0, |bytes| log.start_of_last(bytes, index)))
         };
-        let needed = self.progress().iter().map(needed_by).min().unwrap_or(index);
+        let needs_memory = |member: &&Progress| !self.spilling.recipients.contains_key(&member.id);
+        let needed = self.progress().iter().filter(needs_memory).map(needed_by).min().unwrap_or(index);
         self.node.mut_store().compact(needed.min(index));
     }
 

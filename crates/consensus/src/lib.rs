@@ -6,6 +6,7 @@
 //! - messages and entries have our own encoding instead of protobuf, and proposals have none ([`codec`]);
 //! - the followers of a leader whose connections have closed elect at once ([`Group::on_closed`]);
 //! - [`Work`] separates messages that can be sent before a sync from those that must wait for it;
+//! - the entries after a snapshot wait on disk for its recipient (`group/spills.rs`);
 //! - guards against the known faults of that crate (`group/guards.rs`, `group/reads.rs` and `group/syncs.rs`).
 //!
 //! The group does not interpret the operations in its entries.
@@ -17,6 +18,7 @@ mod events;
 mod group;
 mod log;
 mod role;
+mod spill;
 mod timeouts;
 mod unsynced;
 mod vacancy;

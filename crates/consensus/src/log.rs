@@ -7,12 +7,15 @@ use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 
 use crate::codec::{SnapshotOf, from_log, to_log};
+use crate::spill::{ENTRY_BYTES, Spill};
 
 /// Consecutive entries after the last checkpoint. They are written, but may not be synced yet.
 pub(crate) struct Log {
     /// Index and term of the last dropped entry, which the checkpoint covers.
     base: (u64, u64),
     entries: VecDeque<Entry>,
+    /// Dropped entries that can still be sent. They end at `base`.
+    pub(crate) spill: Option<Spill>,
     hard_state: HardState,
     configuration: ConfState,
     /// Position and members of the snapshot that this node can send.
@@ -31,7 +34,7 @@ impl Log {
         let contiguous = entries.iter().zip(base.0 + 1..).all(|(entry, index)| entry.index == index);
         assert!(contiguous, "the log follows its checkpoint without a gap");
         let configuration = checkpoint.configuration.to_raft();
-        Log { base, entries, hard_state, configuration, checkpoint, wants_checkpoint: Cell::new(false) }
+        Log { base, entries, spill: None, hard_state, configuration, checkpoint, wants_checkpoint: Cell::new(false) }
     }
 
     /// Sets the position of a new durable checkpoint.
@@ -83,19 +86,24 @@ impl Log {
         self.entries.extend(entries.iter().map(|entry| from_log(&to_log(entry))));
     }
 
+    /// Keeps the entries that are dropped from now on in a spill, unless there is one already.
+    pub(crate) fn begin_spill(&mut self) {
+        self.spill.get_or_insert_with(|| Spill::after(self.base));
+    }
+
     /// Drops the entries up to `index`. They are applied, and a checkpoint covers them.
     pub(crate) fn compact(&mut self, index: u64) {
         let index = index.min(self.last());
         if index > self.base.0 {
             let term = self.term(index).expect("it is in the log");
-            self.entries.drain(..(index - self.base.0) as usize);
+            let dropped = self.entries.drain(..(index - self.base.0) as usize);
+            if let Some(spill) = &mut self.spill {
+                dropped.for_each(|entry| spill.push(to_log(&entry)));
+            }
             self.base = (index, term);
         }
     }
 }
-
-/// Size of an entry in addition to its data, in bytes.
-const ENTRY_BYTES: u64 = 32;
 
 impl Storage for Log {
     fn initial_state(&self) -> raft::Result<RaftState> {
@@ -109,19 +117,24 @@ impl Storage for Log {
         max_size: impl Into<Option<u64>>,
         _context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        if low <= self.base.0 {
+        if low < self.first_index()? {
             return Err(Error::Store(StorageError::Compacted));
         }
         assert!(high <= self.last() + 1, "the range ends after the last entry");
         let max_size = max_size.into().unwrap_or(u64::MAX);
         let mut size = 0;
-        let range = (low - self.base.0 - 1) as usize..(high - self.base.0 - 1) as usize;
-        let fits = |entry: &&Entry| {
+        let mut fits = |entry: &Entry| {
             let first = size == 0;
             size += entry.data.len() as u64 + ENTRY_BYTES;
             first || size <= max_size
         };
-        Ok(self.entries.range(range).take_while(fits).cloned().collect())
+        if let Some(spill) = self.spill.as_ref().filter(|_| low <= self.base.0) {
+            // Without the chunk, the leader sends an empty append, whose answer reveals lost messages. After
+            // `LogTemporarilyUnavailable` it would send nothing, and a member with a full window would wait for ever.
+            return Ok((low..high).map_while(|index| spill.get(index)).map(from_log).take_while(fits).collect());
+        }
+        let range = (low - self.base.0 - 1) as usize..(high - self.base.0 - 1) as usize;
+        Ok(self.entries.range(range).take_while(|entry| fits(entry)).cloned().collect())
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
@@ -129,14 +142,15 @@ impl Storage for Log {
             return Ok(self.base.1);
         }
         if index < self.base.0 {
-            return Err(Error::Store(StorageError::Compacted));
+            let term = self.spill.as_ref().and_then(|spill| spill.term(index));
+            return term.ok_or(Error::Store(StorageError::Compacted));
         }
         let entry = self.entries.get((index - self.base.0 - 1) as usize);
         entry.map(|entry| entry.term).ok_or(Error::Store(StorageError::Unavailable))
     }
 
     fn first_index(&self) -> raft::Result<u64> {
-        Ok(self.base.0 + 1)
+        Ok(self.spill.as_ref().map_or(self.base.0, Spill::base) + 1)
     }
 
     fn last_index(&self) -> raft::Result<u64> {
@@ -217,6 +231,21 @@ mod tests {
         assert_eq!(log.term(7), Err(Error::Store(StorageError::Unavailable)));
         let cut_off = log.entries(3, 5, None, GetEntriesContext::empty(false));
         assert_eq!(cut_off, Err(Error::Store(StorageError::Compacted)));
+    }
+
+    /// Goal: a spill keeps the terms of its entries, and holds their data only until it is written.
+    #[test]
+    fn spilled_entries_keep_their_terms_and_leave_memory() {
+        let mut log = log(3);
+        log.append(&[entries(4..5, 1), entries(5..7, 2), entries(7..9, 4)].concat());
+        log.begin_spill();
+        log.compact(7);
+        assert_eq!((bounds(&log), read(&log, 4, 6)), ((4, 8), vec![(4, 1), (5, 2)]));
+        let spill = log.spill.as_mut().expect("it has begun");
+        assert!(spill.next_job(2 * ENTRY_BYTES, &[]).is_some());
+        spill.on_done(Vec::new());
+        assert_eq!((read(&log, 5, 9), read(&log, 6, 9)), (vec![], vec![(6, 2), (7, 4)]));
+        assert_eq!([2, 3, 4, 5, 6, 7].map(|index| log.term(index).unwrap_or(0)), [0, 1, 1, 2, 2, 4]);
     }
 
     /// Goal: a range that ends before it begins, or after the last entry, causes a panic.

@@ -1,6 +1,7 @@
 //! Tests of groups: three members in one thread that exchange encoded messages, and groups of one member.
 
 mod guards;
+mod spills;
 
 use std::collections::{BTreeSet, VecDeque};
 

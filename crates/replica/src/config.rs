@@ -27,4 +27,6 @@ pub struct ReplicaConfig {
     /// Size of the applied log that is kept for members that lag behind, in bytes. A member that lacks more gets a
     /// snapshot.
     pub trailing_bytes: u64,
+    /// Maximum size of a shard's [spill](base::log::SpillJob), in bytes. 0 keeps those entries in memory.
+    pub spill_bytes_max: u64,
 }

@@ -1,6 +1,6 @@
 //! The events and effects of a replica.
 
-use base::log::{Entry, HardState};
+use base::log::{Entry, HardState, SpillJob};
 use base::machine::{Notice, StateMachine};
 use base::{Index, LeaseTime, Millis, Mono, Position, ScheduleTime, ShardId, Term};
 use consensus::{GroupEvent, MemberChange, Message, SnapshotOf, Ticket};
@@ -397,6 +397,8 @@ pub struct Effects<S: StateMachine, C> {
     pub swaps: Vec<Swap>,
     /// Reads of checkpoints. The driver passes the result of each one to [`crate::Replica::on_fetched`].
     pub fetches: Vec<FetchJob<S>>,
+    /// Jobs of spills. The driver passes the result of each one to [`crate::Replica::on_spilled`].
+    pub spills: Vec<(ShardId, SpillJob)>,
     /// Replies to clients.
     pub replies: Vec<(C, Reply<S>)>,
     /// Signals for observers.
@@ -417,6 +419,7 @@ impl<S: StateMachine, C> Default for Effects<S, C> {
             installs: Vec::new(),
             swaps: Vec::new(),
             fetches: Vec::new(),
+            spills: Vec::new(),
             replies: Vec::new(),
             signals: Vec::new(),
             transitions: Vec::new(),

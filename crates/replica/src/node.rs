@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use base::log::Entry;
 use base::machine::StateMachine;
 use base::rows::Unreadable;
 use base::{Index, Millis, Mono, ShardId};
@@ -59,6 +60,8 @@ pub struct NodeConfig {
     /// Size of the applied log that is kept for members that lag behind, in bytes. A member that lacks more gets a
     /// snapshot.
     pub trailing_bytes: u64,
+    /// Maximum size of a shard's [spill](base::log::SpillJob), in bytes. 0 keeps those entries in memory.
+    pub spill_bytes_max: u64,
     /// When to write checkpoints, and which writes to sync.
     pub runner: RunnerConfig,
     /// When learners become voters.
@@ -101,6 +104,8 @@ pub enum NodeControl<S: StateMachine, C> {
     Spare(Spare),
     /// A fetch has ended.
     Fetched(FetchResult<S>),
+    /// A job of a spill has ended.
+    Spilled(ShardId, Option<Vec<Entry>>),
 }
 
 /// The result of a job.
@@ -160,6 +165,7 @@ impl<S: StateMachine, C: Client> Node<S, C> {
             lease_renewal: config.heartbeat,
             leader_wait: config.leader_wait,
             trailing_bytes: config.trailing_bytes,
+            spill_bytes_max: config.spill_bytes_max,
         };
         let mut runner = Runner::new(config.runner, now, Replica::new(replica, shards)?, kept_from);
         runner.effects.writes = restarts;
@@ -266,6 +272,7 @@ impl<S: StateMachine, C: Client> Node<S, C> {
             }
             NodeControl::Spare(spare) => self.runner.add_spare(spare),
             NodeControl::Fetched(result) => return self.runner.replica.on_fetched(now, result).map(Done::Fetched),
+            NodeControl::Spilled(shard, result) => self.runner.replica.on_spilled(shard, result),
         }
         None
     }

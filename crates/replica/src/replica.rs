@@ -252,8 +252,8 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     pub(crate) fn set_congested(&mut self, is_congested: bool, rebuilding: &BTreeSet<ShardId>) {
         for (id, shard) in &mut self.shards {
             // Congestion would drop the request for the snapshot, which itself keeps further entries away.
-            let lacks_rows = !rebuilding.contains(id) && shard.is_behind_with_fetches();
-            let is_congested = is_congested || lacks_rows || shard.is_behind_with_saves();
+            let lags = !rebuilding.contains(id) && (shard.is_behind_with_fetches() || shard.is_outrun_by_spill());
+            let is_congested = is_congested || lags || shard.is_behind_with_saves();
             shard.group_mut().set_congested(is_congested);
         }
     }
@@ -367,6 +367,18 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     /// memory also keeps no more for a slow member than for an absent one. Call it with every tick.
     pub(crate) fn trim_logs(&mut self, is_short_of_memory: bool) {
         self.shards.values_mut().for_each(|shard| shard.trim_log(is_short_of_memory));
+    }
+
+    /// Ends the spills that are no longer needed, or all of them if the disk is low. Call it with every tick.
+    pub(crate) fn limit_spills(&mut self, is_low_on_space: bool) {
+        self.shards.values_mut().for_each(|shard| shard.limit_spill(is_low_on_space));
+    }
+
+    /// Ends a job from [`Effects::spills`].
+    pub fn on_spilled(&mut self, shard: ShardId, result: Option<Vec<base::log::Entry>>) {
+        if let Some(shard) = self.shards.get_mut(&shard) {
+            shard.group_mut().on_spilled(result);
+        }
     }
 
     /// Drops the saved entries that only these members lack. They get a snapshot instead.

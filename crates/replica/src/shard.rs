@@ -143,6 +143,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     reads: Reads<UnconfirmedReply<S, C>>,
     pub(crate) paging: Paging<ReadRequest<S::Query, C>>,
     catch_up: CatchUp,
+    /// This node has not caught up since it installed a snapshot, so the leader may send it a spill.
+    expects_spill: bool,
     followers: Followers,
     agreement: Agreement,
     /// Set while this node leads and accepts writes.
@@ -214,6 +216,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             reads: Reads::new(config.seed),
             paging: Paging::new(),
             catch_up: CatchUp::default(),
+            expects_spill: false,
             followers: Followers::default(),
             agreement: Agreement::default(),
             stamper: None,
@@ -338,6 +341,14 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// this is false while there is no leader.
     pub(crate) fn is_behind_with_fetches(&self) -> bool {
         self.paging.holds_entry() && self.status.leader != 0 && self.has_too_many_committed()
+    }
+
+    /// Returns whether the entries after a snapshot arrive faster than this follower applies and saves them. They stay
+    /// in its memory until then, and the leader's spill can be far larger.
+    pub(crate) fn is_outrun_by_spill(&self) -> bool {
+        // Congestion would drop votes, and the request for a snapshot that a restore may need.
+        let follows = self.status.leader != 0 && !self.leads() && self.restoring.is_none();
+        self.expects_spill && follows && (self.is_stalled || self.has_too_many_committed())
     }
 
     fn has_too_many_committed(&self) -> bool {
@@ -699,6 +710,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         let current_at = if self.stamper.is_some() { Some(now.mono) } else { self.reads.completed() };
         self.catch_up.update(now.mono, current_at);
+        self.expects_spill &= self.catch_up.is_behind();
         self.wake(now, fx);
         self.give_up_late(now, fx);
         match self.open(now, seeds, fx) {
@@ -713,6 +725,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if let Some(machine) = &mut self.machine {
             fx.fetches.extend(self.paging.page(now.mono, self.id, machine));
         }
+        fx.spills.extend(self.group.next_spill_job().map(|job| (self.id, job)));
         Ok(())
     }
 
@@ -1333,6 +1346,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.group.trim_log(is_short_of_memory.then_some(self.config.trailing_bytes));
     }
 
+    pub(crate) fn limit_spill(&mut self, is_low_on_space: bool) {
+        self.group.limit_spill(if is_low_on_space { 0 } else { self.config.spill_bytes_max });
+    }
+
     pub(crate) fn shown(&mut self) -> Box<dyn Send> {
         self.frozen = None;
         self.loaded_mut().saved()
@@ -1384,6 +1401,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         // The snapshot covers these entries, including any restore.
         self.committed.clear();
         self.needs_snapshot = false;
+        self.expects_spill = self.config.spill_bytes_max > 0;
         if let Some(Restoring { requests, .. }) = self.restoring.take() {
             self.fail(requests, Unavailable::Unknown, fx);
         }

@@ -24,6 +24,7 @@ pub mod kept;
 pub mod records;
 pub mod socket;
 pub mod space;
+pub mod spill;
 pub mod staging;
 pub mod wal;
 

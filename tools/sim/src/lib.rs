@@ -43,6 +43,7 @@ pub mod reruns;
 mod restores;
 pub mod run;
 pub mod script;
+mod spills;
 mod start;
 mod turns;
 mod upgrade;

@@ -69,7 +69,7 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     refused-memory refused-disk refused-quota left-out pressure-repeat pressure-drained conserving overdue-leader \
     overdue-follower overdue-waits K30-key K30-barred K30-room K30-delayed batch-upgraded batch-held batch-rerun \
     batch-skipped batch-superseded batch-recognised evicted entry-waited query-waited paged-start paged-install \
-    fetch-hung fetch-damaged fetch-outdated";
+    fetch-hung fetch-damaged fetch-outdated spill-read";
 
 /// The seeds that once failed. They have `pressure`, an `upgrade` and `paging` only if their lines say so.
 const REGRESSIONS: &str = include_str!("../regressions.txt");

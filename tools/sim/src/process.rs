@@ -84,6 +84,8 @@ pub(crate) struct Process {
     pub jobs: JobQueue,
     /// Number of tasks that were paged out at the last check of each current state.
     pub paged: BTreeMap<ShardId, u64>,
+    /// The chunks of each spill.
+    pub spills: BTreeMap<ShardId, Vec<Vec<base::log::Entry>>>,
     /// What the thread of the log has in a server.
     pub log: LogWriter<SimDisk>,
     /// When the job of the log in progress began.

@@ -41,6 +41,9 @@ const SAVES_MAX: [Footprint; 3] = [
 /// The memory for tasks in a run with paging, by node, in bytes: none, enough for a few, and no limit.
 const RESIDENT_BYTES_MAX: [u64; 3] = [0, 2 << 10, u64::MAX];
 
+/// Maximum size of a spill in a run with paging, in bytes. A chunk then has only a few entries.
+const SPILL_BYTES_MAX: u64 = 64 << 10;
+
 /// The queue settings of a run.
 pub(crate) fn policy(options: &Options) -> Policy {
     let kept = Millis(options.retention_ms);
@@ -85,6 +88,7 @@ fn node_config(id: u64, seed: u64, options: &Options) -> NodeConfig {
         message_bytes_max: options.message_bytes,
         leader_wait: Millis(options.leader_wait_ms),
         trailing_bytes: options.trailing_bytes,
+        spill_bytes_max: if options.has_paging() { SPILL_BYTES_MAX } else { 0 },
         runner: RunnerConfig {
             checkpoint_interval: Millis(options.checkpoint_ms),
             checkpoint_log_bytes: options.checkpoint_log_bytes,
@@ -243,6 +247,7 @@ impl World {
             running_bulk: BTreeSet::new(),
             jobs: JobQueue::default(),
             paged: BTreeMap::new(),
+            spills: BTreeMap::new(),
             log: LogWriter::new(wal),
             logging_since: None,
             reported: (Vitals::default(), 0),

@@ -73,6 +73,7 @@ impl World {
         }
         self.begin_job(n);
         self.begin_fetches(n);
+        self.begin_spills(n);
         self.rest(n)
     }
 

@@ -10,6 +10,7 @@ pub(crate) mod inbox;
 mod log;
 mod recall;
 mod reporting;
+mod spills;
 pub(crate) mod state;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,6 +21,7 @@ use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use base::log::SpillJob;
 use base::machine::StateMachine;
 use base::rows::Unreadable;
 use base::{Index, Millis, Mono, ShardId};
@@ -43,7 +45,7 @@ use crate::checkpoints::rows::Rows;
 use crate::checkpoints::scans::Scans;
 use crate::checkpoints::scrub::Scrub;
 use crate::checkpoints::writer::CheckpointJobs;
-use crate::config::{Durability, LoopHooks, NodeConfig, Observe};
+use crate::config::{Data, Durability, LoopHooks, NodeConfig, Observe};
 use crate::driver::inbox::{Control, Saved};
 use crate::driver::recall::{ReceivedRecalls, refuse_requests};
 use crate::errors::NodeError;
@@ -113,11 +115,12 @@ pub(crate) struct Driver<S: StateMachine> {
     node: Node<S, ReplyTo<S>>,
     background: CheckpointJobs,
     fetches: Fetches<S>,
+    spills: Sender<(ShardId, SpillJob)>,
     log: Sender<LogJob>,
     /// When the job of the log in progress began.
     logging_since: Option<Instant>,
-    /// The threads of the log, of the checkpoints and of the fetches.
-    threads: [JoinHandle<()>; 3],
+    /// The threads of the log, of the checkpoints, of the fetches and of the spills.
+    threads: [JoinHandle<()>; 4],
     /// Entries proposed here and not committed yet, by shard, with the time of the proposal.
     proposed: BTreeMap<ShardId, VecDeque<(Index, Instant)>>,
     /// Replies of this turn by lane.
@@ -185,6 +188,7 @@ impl<S: StateMachine> Driver<S> {
         });
         let [fetching, single, quick, slow] = readers;
         let (fetches, fetch_thread) = Fetches::start(fetching, state.inbox.clone()).map_err(failed)?;
+        let (spills, spill_thread) = spills::start(folder.map(Path::to_owned), state.inbox.clone()).map_err(failed)?;
         let scans = Scans::start(quick, slow, &fail, &state.checkpoints.damage).map_err(failed)?;
         let rows = Rows::start(single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
         *state.checkpoints.rows.lock() = Some(rows);
@@ -207,9 +211,10 @@ impl<S: StateMachine> Driver<S> {
             node,
             background,
             fetches,
+            spills,
             log,
             logging_since: None,
-            threads: [log_thread, checkpoint_thread, fetch_thread],
+            threads: [log_thread, checkpoint_thread, fetch_thread, spill_thread],
             proposed: BTreeMap::new(),
             replies: Vec::new(),
             leader_since: BTreeMap::new(),
@@ -254,9 +259,10 @@ impl<S: StateMachine> Driver<S> {
         let gives_up = matches!(outcome, Ok(Some(_)));
         driver.publish(if gives_up { Stage::Starting("joining another cluster".into()) } else { Stage::Stopped });
         *driver.state.checkpoints.rows.lock() = None;
-        let Driver { config, state, prepare, observe, node, background, fetches, log, threads, incomplete, .. } =
-            driver;
-        drop((fetches, scrub, node, background, log));
+        let Driver {
+            config, state, prepare, observe, node, background, fetches, spills, log, threads, incomplete, ..
+        } = driver;
+        drop((fetches, spills, scrub, node, background, log));
         let ended = threads.map(JoinHandle::join);
         let failure = state.inbox.end_of_loop();
         // Whatever else has failed then is a consequence.
@@ -302,6 +308,10 @@ impl<S: StateMachine> Driver<S> {
             })?;
             self.write_log(now);
             self.node.runner.effects.fetches.drain(..).for_each(|job| self.fetches.queue(job));
+            for job in self.node.runner.effects.spills.drain(..) {
+                // If the thread has ended, the next turn notices it.
+                let _ = self.spills.send(job);
+            }
             self.swap();
             self.measure(begun, applied_before);
             self.state.counters.turns.fetch_add(1, Ordering::Relaxed);
@@ -780,6 +790,7 @@ fn node_config(config: &NodeConfig, id: u64) -> replica::node::NodeConfig {
         message_bytes_max: base::limits::MESSAGE_BYTES_MAX,
         leader_wait: config.leader_wait,
         trailing_bytes: config.trailing_log_bytes,
+        spill_bytes_max: if matches!(config.data, Data::Memory) { 0 } else { base::limits::SPILL_BYTES_MAX },
         runner: RunnerConfig {
             checkpoint_interval: config.checkpoint_interval,
             checkpoint_log_bytes: config.checkpoint_log_bytes,

@@ -124,6 +124,36 @@ async fn a_snapshot_is_loaded_after_the_old_state_is_dropped() {
     assert_eq!(census.counts.lock().most, 3);
 }
 
+/// Goal: a member needs only one snapshot, although the leader has no memory for the entries that follow it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_entries_after_a_snapshot_wait_on_disk() {
+    let (census, mut three) = Census::begin("census of a spill").await;
+    let leader = three.node(three.leader()).clone();
+    let status = || leader.inspect().shards[0];
+    let away = (three.leader() + 1) % 3;
+    three.stop(away).await;
+    let missed = Index(status().applied.0 + 3);
+    while status().consensus.first <= missed {
+        write(&leader, &"x".repeat(100_000)).await.expect("two of three go on");
+    }
+    // The first load is that of the member's start.
+    census.limit_loads(Some(0));
+    three.start(away);
+    set_memory_low(three.node(away));
+    census.limit_loads(Some(1));
+    eventually("the load has begun", || census.counts.lock().loads == 2).await;
+    let last = Index(status().applied.0 + 25);
+    for _ in 0..25 {
+        write(&leader, &"y".repeat(100_000)).await.expect("two of three go on");
+    }
+    leader.set_memory(90 << 20, 100 << 20);
+    eventually("the entries are saved", || status().checkpoint >= last).await;
+    census.limit_loads(None);
+    eventually("the member has caught up", || three.node(away).inspect().shards[0].applied >= last).await;
+    assert_eq!(read(three.node(away)).await, read(&leader).await);
+    assert_eq!(census.counts.lock().loads, 2);
+}
+
 /// Goal: members with little memory drop their states before they load a backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_loaded_after_the_old_state_is_dropped() {

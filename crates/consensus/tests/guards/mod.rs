@@ -7,7 +7,7 @@ use super::*;
 impl Cluster {
     /// Syncs a member's pending work and returns its messages instead of sending them. Nothing is applied, so use it
     /// only while the member has no newly committed entries.
-    fn outbox(&mut self, member: usize) -> Vec<Message> {
+    pub(super) fn outbox(&mut self, member: usize) -> Vec<Message> {
         let member = &mut self.members[member];
         let work = member.group.work();
         assert!(work.committed.is_empty());

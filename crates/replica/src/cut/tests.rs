@@ -118,6 +118,7 @@ fn replica(id: u64) -> Replica<Counter, Connected> {
         lease_renewal: Millis(100),
         leader_wait: Millis(100),
         trailing_bytes: 1 << 20,
+        spill_bytes_max: 0,
     };
     let shard = |shard| RestoreShard {
         machine: Counter::new(shard),

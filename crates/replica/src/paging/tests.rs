@@ -152,6 +152,7 @@ impl Single {
             lease_renewal: Millis(100),
             leader_wait: Millis(100),
             trailing_bytes: 1 << 10,
+            spill_bytes_max: 1 << 20,
         };
         let shard = RestoreShard {
             machine: Cache::default(),

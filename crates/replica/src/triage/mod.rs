@@ -66,6 +66,8 @@ impl Vitals {
 pub struct Condition {
     /// The other members with which it has connections in both directions.
     pub present: BTreeSet<u64>,
+    /// Its disk has no space to spare for other members.
+    pub is_low_on_space: bool,
     /// Its disk is full.
     pub is_full: bool,
     /// It has no memory to spare for ill members.
@@ -164,6 +166,7 @@ impl Triage {
         unable.extend(cannot_store.then_some(self.me));
         replica.set_full(&unable);
         replica.step_back(cannot_store && others_suffice);
+        replica.limit_spills(condition.is_low_on_space || condition.is_full);
         // The entries that an ill member lacks must not fill the memory of the others.
         let is_any_ill = self.reports.values().any(|other| other.is_hung || other.is_slow);
         replica.trim_logs(condition.is_short_of_memory || is_any_ill);
