@@ -367,7 +367,7 @@ export interface components {
       maxAttempts?: number | null;
       /** @description Name by which later tasks depend on it. */
       name?: string | null;
-      /** @description Only for the children of a task. The number of equal tasks before this one, for a list that takes several requests. The default counts those in this request. */
+      /** @description Only for the children of a task. The number of equal tasks before this one, for a list that takes several requests. The default counts those in this request, or in the attempt if the request has no key and no occurrence. */
       occurrence?: number | null;
       /** @description Tasks of the queue with the same ordering key run one after the other. */
       orderingKey?: string | null;
@@ -801,6 +801,8 @@ export interface components {
     };
     /** @description A schedule with its queue and its name. */
     DeclaredSchedule: {
+      /** @description Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
+      batch?: boolean | null;
       /** @description Name of the queue. */
       command: string;
       /** @description Cron expression. */
@@ -1574,6 +1576,8 @@ export interface components {
     };
     /** @description A schedule. */
     NewSchedule: {
+      /** @description Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
+      batch?: boolean | null;
       /** @description Cron expression. */
       cron?: string | null;
       /**
@@ -2653,6 +2657,8 @@ export interface components {
     };
     /** @description A task that the server creates at the times of a cron expression or at an interval. */
     Schedule: {
+      /** @description Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
+      batch?: boolean;
       /** @description Why the schedule could not create its task now. */
       blocked?: components["schemas"]["Blocked"];
       /** @description The name of the queue. */
@@ -3109,7 +3115,7 @@ export interface components {
       maxAttempts: number;
       /** @description Tasks of the queue with the same ordering key run one after the other. */
       orderingKey?: string;
-      /** @description The task that has added this one to its batch. */
+      /** @description The task that has added this one to its batch, or has added its child batch. */
       parentTaskId?: string;
       /** @description The payload, with its original bytes. Lists have it only on request. */
       payload?: unknown;

@@ -4,7 +4,7 @@
 //! fall between the entries at random. `CODEQ_PAGING_CASES` sets the number of seeds, and `CODEQ_MODEL_SEED` the first.
 
 mod examples;
-mod replica;
+mod member;
 mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,7 +17,7 @@ use base::{Millis, ScheduleTime};
 use queue::outcome::OwnedCredential;
 use queue::{Answer, Op, Outcome, Payload, Query, QueueMachine, TaskView, codec};
 
-use self::replica::{ALLOW_PAGING, Replica, START, STEPS_MAX, apply, encoded};
+use self::member::{ALLOW_PAGING, Member, START, STEPS_MAX, apply, encoded};
 use self::workload::Workload;
 use crate::support::Shard;
 
@@ -56,7 +56,7 @@ enum Save {
 
 struct Pair<'a> {
     plain: Shard,
-    paged: Replica,
+    paged: Member,
     save: Option<Save>,
     due_per_entry: usize,
     /// A fetch takes one in this number of the steps between entries. A slow one outlasts several saves.
@@ -71,7 +71,7 @@ impl<'a> Pair<'a> {
         let mut rng = SplitMix::new(seed);
         Pair {
             plain: Shard::new(START),
-            paged: Replica::new(),
+            paged: Member::new(),
             save: None,
             due_per_entry: [2, 5, 100][(seed % 3) as usize],
             fetch_odds: 2 + rng.below(5),
@@ -144,7 +144,7 @@ impl<'a> Pair<'a> {
     }
 
     /// Continues saves and fetches until `is_ready`. Returns whether that was necessary.
-    fn wait(&mut self, is_ready: impl Fn(&mut Replica) -> bool) -> bool {
+    fn wait(&mut self, is_ready: impl Fn(&mut Member) -> bool) -> bool {
         for steps in 0..STEPS_MAX {
             if is_ready(&mut self.paged) {
                 return steps > 0;

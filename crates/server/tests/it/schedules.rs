@@ -76,7 +76,7 @@ async fn a_schedule_starts_batches() {
     let task = claim(&client).await;
     assert_eq!((&task["scheduleId"], &task["scheduledFor"]), (&json!("x"), &first));
     let batch = report(&task, "children", json!({"tasks": [{"command": "report", "payload": 2}]})).await;
-    assert_eq!((&batch["id"], &batch["name"]), (&task["batchId"], &json!("x")));
+    assert_eq!((&batch["batchId"], &batch["name"]), (&task["batchId"], &json!("x")));
     report(&task, "result", json!({"status": "COMPLETED"})).await;
     clock.advance(Millis(86_400_000));
     until("a skipped run", || get(&client, "report/x"), |schedule| schedule["lastSkipped"]["to"] == second).await;
@@ -85,7 +85,7 @@ async fn a_schedule_starts_batches() {
     assert_eq!(claim(&client).await["scheduledFor"], third);
 
     let extra = client.post("/schedules/report/x/run", json!({})).await.expect(202);
-    assert!(extra["batchId"].is_string() && extra["batchId"] != batch["id"], "{extra}");
+    assert!(extra["batchId"].is_string() && extra["batchId"] != batch["batchId"], "{extra}");
     assert_eq!(claim(&client).await["batchId"], extra["batchId"]);
     server.stop().await;
 }

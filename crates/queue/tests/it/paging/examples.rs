@@ -8,39 +8,39 @@ use queue::op::{Create, Edit, End, ReadyAt};
 use queue::options::TaskMetadata;
 use queue::{Op, Outcome, Query, Rejection, TaskId};
 
-use super::replica::{ALLOW_PAGING, Replica, STEPS_MAX, apply, claim, encoded};
+use super::member::{ALLOW_PAGING, Member, STEPS_MAX, apply, claim, encoded};
 use crate::support;
 
 #[test]
 fn a_task_leaves_memory_only_after_the_operation_and_a_save() {
-    let mut replica = Replica::new();
-    create(&mut replica, &mail(), 10);
-    assert_eq!(save_and_evict(&mut replica), 0);
-    replica.restart();
-    assert_eq!((replica.usage().paged_tasks, replica.usage().wants_paging), (0, true));
+    let mut member = Member::new();
+    create(&mut member, &mail(), 10);
+    assert_eq!(save_and_evict(&mut member), 0);
+    member.restart();
+    assert_eq!((member.usage().paged_tasks, member.usage().wants_paging), (0, true));
 
-    create(&mut replica, &mail(), 5);
-    assert_eq!(run(&mut replica, &[ALLOW_PAGING]), Ok(vec![Outcome::Done]));
-    replica.step_fetch().unwrap();
-    assert_eq!((replica.usage().paged_tasks, replica.usage().wants_paging), (8, false));
-    assert_eq!(save_and_evict(&mut replica), 13);
+    create(&mut member, &mail(), 5);
+    assert_eq!(run(&mut member, &[ALLOW_PAGING]), Ok(vec![Outcome::Done]));
+    member.step_fetch().unwrap();
+    assert_eq!((member.usage().paged_tasks, member.usage().wants_paging), (8, false));
+    assert_eq!(save_and_evict(&mut member), 13);
 }
 
 #[test]
 fn a_start_reads_as_many_rows_for_2_000_tasks_as_for_200() {
     let [few, many] = [200, 2_000].map(|count: usize| {
-        let mut replica = with_paging();
-        for _ in create(&mut replica, &Create { max_attempts: Some(1), ..mail() }, count / 4) {
-            let grant = support::claim(&mut replica.shard, "w1").unwrap();
-            replica.shard.apply(&support::lease(&grant).end(End::nack(None, "busy")));
+        let mut member = with_paging();
+        for _ in create(&mut member, &Create { max_attempts: Some(1), ..mail() }, count / 4) {
+            let grant = support::claim(&mut member.shard, "w1").unwrap();
+            member.shard.apply(&support::lease(&grant).end(End::nack(None, "busy")));
         }
-        let later = replica.shard.stamps.schedule + Millis(60_000);
+        let later = member.shard.stamps.schedule + Millis(60_000);
         let options = TaskMetadata { expires_at: Some(later), ..TaskMetadata::default() }.stored();
         for schedule in [ReadyAt::Now, ReadyAt::After(Millis(60_000)), ReadyAt::At(later)] {
-            create(&mut replica, &Create { schedule, options: options.clone(), ..mail() }, count / 4);
+            create(&mut member, &Create { schedule, options: options.clone(), ..mail() }, count / 4);
         }
-        let rows = replica.restart();
-        assert_eq!(replica.usage().live_tasks as usize, count / 4 * 3);
+        let rows = member.restart();
+        assert_eq!(member.usage().live_tasks as usize, count / 4 * 3);
         rows
     });
     assert_eq!(few, many);
@@ -48,26 +48,26 @@ fn a_start_reads_as_many_rows_for_2_000_tasks_as_for_200() {
 
 #[test]
 fn a_short_queue_never_fetches_beside_a_backlog() {
-    let mut replica = with_paging();
-    create(&mut replica, &Create { tenant: "other", ..mail() }, 20);
+    let mut member = with_paging();
+    create(&mut member, &Create { tenant: "other", ..mail() }, 20);
     for round in 0..4 {
-        let ids = create(&mut replica, &mail(), 2);
+        let ids = create(&mut member, &mail(), 2);
         if round == 2 {
-            replica.restart();
+            member.restart();
         }
-        assert!(save_and_evict(&mut replica) >= 18);
-        assert_eq!(claimed(&mut replica, 5), Ok(ids.clone()));
-        run(&mut replica, &[cancel(ids[0]), cancel(ids[1])]).unwrap();
+        assert!(save_and_evict(&mut member) >= 18);
+        assert_eq!(claimed(&mut member, 5), Ok(ids.clone()));
+        run(&mut member, &[cancel(ids[0]), cancel(ids[1])]).unwrap();
     }
-    assert!(replica.fetches.is_empty() && !replica.is_fetching());
+    assert!(member.fetches.is_empty() && !member.is_fetching());
 }
 
 #[test]
 fn a_damaged_row_stops_only_what_needs_it() {
-    let mut replica = with_paging();
-    let ids = create(&mut replica, &mail(), 20);
-    save_and_evict(&mut replica);
-    let intact = replica.shard.store.clone();
+    let mut member = with_paging();
+    let ids = create(&mut member, &mail(), 20);
+    save_and_evict(&mut member);
+    let intact = member.shard.store.clone();
     let key = ids[10].key.0 as i64;
     let mut values = intact.find(LIVE, key).unwrap().1.reader();
     let mut changes = Changes::default();
@@ -76,31 +76,31 @@ fn a_damaged_row_stops_only_what_needs_it() {
             row.value(if value == Value::Text("READY") { Value::Text("REDDY") } else { value });
         }
     });
-    replica.shard.store.apply(&changes).unwrap();
+    member.shard.store.apply(&changes).unwrap();
 
     let query = Query::Task { tenant: "acme".into(), id: ids[10], until_ended: false };
-    let Unreadable(error) = wait(&mut replica, |replica| replica.shard.machine.prepare_query(&query)).unwrap_err();
+    let Unreadable(error) = wait(&mut member, |member| member.shard.machine.prepare_query(&query)).unwrap_err();
     assert!(error.contains(&key.to_string()), "{error}");
-    assert!(matches!(run(&mut replica, &[cancel(ids[19])]).as_deref(), Ok([Outcome::Cancelled(_)])));
-    assert_eq!(claimed(&mut replica, 9), Ok(ids[..9].to_vec()));
-    assert!(claimed(&mut replica, 10).is_err());
-    assert!(claimed(&mut replica, 10).is_err(), "a second fetch does not pass the row");
+    assert!(matches!(run(&mut member, &[cancel(ids[19])]).as_deref(), Ok([Outcome::Cancelled(_)])));
+    assert_eq!(claimed(&mut member, 9), Ok(ids[..9].to_vec()));
+    assert!(claimed(&mut member, 10).is_err());
+    assert!(claimed(&mut member, 10).is_err(), "a second fetch does not pass the row");
 
-    replica.shard.store = intact;
-    assert_eq!(claimed(&mut replica, 10), Ok(ids[9..19].to_vec()));
+    member.shard.store = intact;
+    assert_eq!(claimed(&mut member, 10), Ok(ids[9..19].to_vec()));
 }
 
 #[test]
 fn a_list_that_ends_too_early_is_an_error_and_no_empty_claim() {
-    let mut replica = with_paging();
-    let ids = create(&mut replica, &mail(), 20);
-    save_and_evict(&mut replica);
+    let mut member = with_paging();
+    let ids = create(&mut member, &mail(), 20);
+    save_and_evict(&mut member);
     let mut changes = Changes::default();
     changes.delete(LIVE, 0, ids[19].key.0 as i64);
-    replica.shard.store.apply(&changes).unwrap();
+    member.shard.store.apply(&changes).unwrap();
 
-    assert_eq!(claimed(&mut replica, 18), Ok(ids[..18].to_vec()));
-    let Unreadable(error) = claimed(&mut replica, 2).unwrap_err();
+    assert_eq!(claimed(&mut member, 18), Ok(ids[..18].to_vec()));
+    let Unreadable(error) = claimed(&mut member, 2).unwrap_err();
     assert!(error.contains("lacks tasks of the queue mail"), "{error}");
 }
 
@@ -110,18 +110,18 @@ fn a_fetch_at_its_limits_continues() {
     let long = "x".repeat(128 << 10);
     for (count, webhook, rows_max) in [(1_100, "", 1_024), (40, long.as_str(), 32)] {
         for is_by_key in [false, true] {
-            let mut replica = with_paging();
+            let mut member = with_paging();
             // Without room for payloads, a fetch reads one row for each task.
-            replica.shard.machine.limit_payload_memory(0);
-            let ids = create(&mut replica, &Create { webhook, ..mail() }, count);
-            save_and_evict(&mut replica);
+            member.shard.machine.limit_payload_memory(0);
+            let ids = create(&mut member, &Create { webhook, ..mail() }, count);
+            save_and_evict(&mut member);
             if is_by_key {
-                run(&mut replica, &ids.into_iter().map(cancel).collect::<Vec<_>>()).unwrap();
-                assert_eq!(replica.usage().live_tasks, 0);
+                run(&mut member, &ids.into_iter().map(cancel).collect::<Vec<_>>()).unwrap();
+                assert_eq!(member.usage().live_tasks, 0);
             } else {
-                assert_eq!(claimed(&mut replica, 3_000), Ok(ids));
+                assert_eq!(claimed(&mut member, 3_000), Ok(ids));
             }
-            assert_eq!(replica.fetches.iter().max(), Some(&rows_max));
+            assert_eq!(member.fetches.iter().max(), Some(&rows_max));
         }
     }
 }
@@ -130,21 +130,21 @@ fn a_fetch_at_its_limits_continues() {
 #[test]
 fn an_entry_that_empties_two_lists_does_not_wait_for_ever() {
     for (first, second) in [(5, 5), (5, 60), (40, 60), (60, 5)] {
-        let mut replica = with_paging();
-        let mut ids = create(&mut replica, &Create { priority: 9, ..mail() }, first);
-        save_and_evict(&mut replica);
+        let mut member = with_paging();
+        let mut ids = create(&mut member, &Create { priority: 9, ..mail() }, first);
+        save_and_evict(&mut member);
         // This list is in memory when the entry begins to wait, and the next sweep evicts it.
-        ids.extend(create(&mut replica, &mail(), second));
-        replica.shard.save(usize::MAX, |_| ());
-        assert_eq!(claimed(&mut replica, (first + second) as u16), Ok(ids));
+        ids.extend(create(&mut member, &mail(), second));
+        member.shard.save(usize::MAX, |_| ());
+        assert_eq!(claimed(&mut member, (first + second) as u16), Ok(ids));
     }
 }
 
 #[test]
 fn a_task_outside_memory_does_not_grow_beyond_the_quota_of_stored_bytes() {
-    let mut replica = with_paging();
-    let ids = create(&mut replica, &mail(), 10);
-    run(&mut replica, &[Op::SetStorageQuota { tenant: "acme", bytes: Some(1) }]).unwrap();
+    let mut member = with_paging();
+    let ids = create(&mut member, &mail(), 10);
+    run(&mut member, &[Op::SetStorageQuota { tenant: "acme", bytes: Some(1) }]).unwrap();
     let growth = encoded(&Op::Edit(Edit {
         tenant: "acme",
         task: ids[9].key,
@@ -155,15 +155,15 @@ fn a_task_outside_memory_does_not_grow_beyond_the_quota_of_stored_bytes() {
         webhook: None,
     }));
     let refusal = Some(Outcome::Rejected(Rejection::StorageQuota { most: 1 }));
-    assert_eq!(replica.shard.machine.refuse(&growth), refusal);
-    assert_eq!(save_and_evict(&mut replica), 8);
-    assert_eq!(replica.shard.machine.refuse(&growth), refusal);
+    assert_eq!(member.shard.machine.refuse(&growth), refusal);
+    assert_eq!(save_and_evict(&mut member), 8);
+    assert_eq!(member.shard.machine.refuse(&growth), refusal);
 }
 
-fn with_paging() -> Replica {
-    let mut replica = Replica::new();
-    replica.shard.apply(&ALLOW_PAGING);
-    replica
+fn with_paging() -> Member {
+    let mut member = Member::new();
+    member.shard.apply(&ALLOW_PAGING);
+    member
 }
 
 fn mail() -> Create<'static> {
@@ -174,42 +174,42 @@ fn cancel(id: TaskId) -> Op<'static> {
     Op::Cancel { tenant: "acme", task: id.key, reason: "", force: true }
 }
 
-fn create(replica: &mut Replica, task: &Create<'_>, count: usize) -> Vec<TaskId> {
-    let id = |_| match run(replica, &[Op::Create(task.clone())]).as_deref() {
+fn create(member: &mut Member, task: &Create<'_>, count: usize) -> Vec<TaskId> {
+    let id = |_| match run(member, &[Op::Create(task.clone())]).as_deref() {
         Ok([Outcome::Created(created)]) => created.id,
         other => panic!("created a task, got {other:?}"),
     };
     (0..count).map(id).collect()
 }
 
-fn claimed(replica: &mut Replica, count: u16) -> Result<Vec<TaskId>, Unreadable> {
-    let Outcome::Claimed(grants) = run(replica, &[Op::Claim(claim(count))])?.remove(0) else { panic!("it is a claim") };
+fn claimed(member: &mut Member, count: u16) -> Result<Vec<TaskId>, Unreadable> {
+    let Outcome::Claimed(grants) = run(member, &[Op::Claim(claim(count))])?.remove(0) else { panic!("it is a claim") };
     Ok(grants.iter().map(|grant| grant.task.id).collect())
 }
 
 /// Returns the number of live tasks that are only in the checkpoint afterwards.
-fn save_and_evict(replica: &mut Replica) -> u64 {
-    replica.shard.save(usize::MAX, |_| ());
-    wait(replica, |replica| !replica.is_fetching() && !replica.shard.machine.wants_to_page()).expect("rows are intact");
-    replica.usage().paged_tasks
+fn save_and_evict(member: &mut Member) -> u64 {
+    member.shard.save(usize::MAX, |_| ());
+    wait(member, |member| !member.is_fetching() && !member.shard.machine.wants_to_page()).expect("rows are intact");
+    member.usage().paged_tasks
 }
 
 /// Applies an entry as soon as its tasks are in memory.
-fn run(replica: &mut Replica, ops: &[Op<'_>]) -> Result<Vec<Outcome>, Unreadable> {
+fn run(member: &mut Member, ops: &[Op<'_>]) -> Result<Vec<Outcome>, Unreadable> {
     let operations: Vec<_> = ops.iter().map(encoded).collect();
-    wait(replica, |replica| replica.prepare(&operations))?;
-    Ok(apply(&mut replica.shard, &operations))
+    wait(member, |member| member.prepare(&operations))?;
+    Ok(apply(&mut member.shard, &operations))
 }
 
 /// Fetches until `is_ready`. Returns the error of a fetch only if its intact rows were not enough.
-fn wait(replica: &mut Replica, is_ready: impl Fn(&mut Replica) -> bool) -> Result<(), Unreadable> {
+fn wait(member: &mut Member, is_ready: impl Fn(&mut Member) -> bool) -> Result<(), Unreadable> {
     let mut fetched = Ok(());
     for _ in 0..STEPS_MAX {
-        if is_ready(replica) {
+        if is_ready(member) {
             return Ok(());
         }
         fetched?;
-        fetched = replica.step_fetch();
+        fetched = member.step_fetch();
     }
     panic!("it still waits after {STEPS_MAX} steps");
 }

@@ -19,7 +19,7 @@ use queue::schedules::{Missed, ScheduleName, ScheduleOp, ScheduleStep, Schedules
 use queue::webhooks::{CallbackEnd, CallbackOp, CallbacksOf, Resend, ending_of};
 use queue::{Answer, Op, Outcome, Payload, Policy, Query, State, TaskId, TaskView, record};
 
-use super::replica::{claim, encoded};
+use super::member::{claim, encoded};
 use crate::support::Shard;
 
 const WAITING: &[State] = &[State::Ready, State::Delayed];

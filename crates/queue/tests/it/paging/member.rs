@@ -17,7 +17,7 @@ pub(super) const ALLOW_PAGING: Op<'static> = Op::AllowPaging { head: 2 };
 /// A wait of more steps counts as endless.
 pub(super) const STEPS_MAX: usize = 2_000;
 
-pub(super) struct Replica {
+pub(super) struct Member {
     pub(super) shard: Shard,
     /// The number of rows that each fetch has read.
     pub(super) fetches: Vec<usize>,
@@ -29,11 +29,11 @@ enum FetchStage {
     Read(Fetched<QueueMachine>),
 }
 
-impl Replica {
-    pub(super) fn new() -> Replica {
+impl Member {
+    pub(super) fn new() -> Member {
         let mut shard = Shard::new(START);
         shard.machine.limit_resident(0);
-        Replica { shard, fetches: Vec::new(), fetch: None }
+        Member { shard, fetches: Vec::new(), fetch: None }
     }
 
     /// Saves, and restores with a lookup. Returns the number of rows that the start has read.
