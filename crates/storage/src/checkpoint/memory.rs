@@ -119,10 +119,6 @@ impl RowReader for MemoryReader {
         Ok(())
     }
 
-    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Vec<u8>>, StorageError> {
-        self.row(table, slice, key)
-    }
-
     fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
         self.look().walk(range, visit).map_err(|Unreadable(what)| StorageError::damaged(NAME, None, what))
     }

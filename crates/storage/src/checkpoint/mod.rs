@@ -144,13 +144,17 @@ pub trait RowReader: RowView<Error = StorageError> + Send {
     ///
     /// # Errors
     /// The disk failed, or the checkpoint is damaged.
-    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Vec<u8>>, StorageError>;
+    fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Vec<u8>>, StorageError> {
+        self.row(table, slice, key)
+    }
 
     /// Like [`base::rows::RowLookup::walk`], during a read.
     ///
     /// # Errors
-    /// The disk failed, or the checkpoint is damaged.
-    fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError>;
+    /// The disk failed, the checkpoint is damaged, or the reader does not implement this method.
+    fn walk(&mut self, _range: &IndexRange<'_>, _visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+        Err(StorageError::failed("walk an index of", "the checkpoint", std::io::ErrorKind::Unsupported.into()))
+    }
 
     /// Sets whether [`RowView::scan`] verifies each row that it visits. That reads whole rows, so it is off by default.
     fn verify_scans(&mut self, _verifies: bool) {}
