@@ -2,6 +2,7 @@
 
 use std::{fmt, io};
 
+use base::rows::Unreadable;
 use base::{Index, Term};
 
 /// An error of a data directory, a backup or a snapshot. Its text is one line that names the file and what the operator
@@ -124,6 +125,14 @@ impl std::error::Error for StorageError {
             StorageError::Failed { cause, .. } => Some(cause),
             _ => None,
         }
+    }
+}
+
+/// Converts an error for a state machine. It omits the advice on damage, which the machine's caller adds.
+pub(crate) fn unreadable(error: &StorageError) -> Unreadable {
+    match error {
+        StorageError::Damaged { file, what, .. } => Unreadable(format!("{file}: {what}")),
+        other => Unreadable(other.to_string()),
     }
 }
 

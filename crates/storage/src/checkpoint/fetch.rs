@@ -4,6 +4,7 @@ use base::rows::{IndexRange, Row, RowLookup, RowVisitor, TableId, Unreadable};
 
 use crate::StorageError;
 use crate::checkpoint::RowReader;
+use crate::error::unreadable;
 
 impl dyn RowReader + '_ {
     /// Runs `read` on the last checkpoint that was committed or shown. Returns its result, and the first error of the
@@ -17,14 +18,6 @@ impl dyn RowReader + '_ {
         let found = read(&mut lookup);
         let ended = lookup.reader.end();
         (found, lookup.error.map_or(ended, Err))
-    }
-}
-
-/// Converts an error for a state machine. It omits the advice on damage, which the machine's caller adds.
-pub(super) fn unreadable(error: &StorageError) -> Unreadable {
-    match error {
-        StorageError::Damaged { file, what, .. } => Unreadable(format!("{file}: {what}")),
-        other => Unreadable(other.to_string()),
     }
 }
 

@@ -9,9 +9,9 @@ use base::rows::{IndexRange, Row, RowLookup, RowSource, RowVisitor, Schema, Tabl
 use rusqlite::Connection;
 
 use crate::StorageError;
-use crate::checkpoint::fetch::unreadable;
 use crate::checkpoint::sqlite::scan::bind;
 use crate::checkpoint::sqlite::{Condition, Rows, encode, error, fill_in, index_name, name, terms, wrong_checksum};
+use crate::error::unreadable;
 
 impl Rows<'_> {
     /// Verifies a row, and encodes it into `bytes` for a state machine. Returns its key.

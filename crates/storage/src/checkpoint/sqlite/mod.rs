@@ -58,7 +58,6 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags, Statement, TransactionBehavior, params};
 
 use crate::StorageError;
-use crate::checkpoint::fetch;
 use crate::checkpoint::snapshot::Content;
 use crate::checkpoint::{BUSY_MAX, Checkpoint, Meta, Reclaimed, RowReader, Snapshots, Staged, StoredRow};
 use crate::connection::open_for_writing;
@@ -608,7 +607,8 @@ impl RowSource for Rows<'_> {
             let mut bytes = Vec::new();
             while let Some(row) = rows.next().map_err(failed)? {
                 let damaged = |key: i64| unreadable(format!("row {key} of table {table_name} has a wrong checksum"));
-                let key = self.load((table, slice), row, &mut bytes).map_err(|cause| fetch::unreadable(&cause))?;
+                let key =
+                    self.load((table, slice), row, &mut bytes).map_err(|cause| crate::error::unreadable(&cause))?;
                 visit(slice, key, Row(&bytes)).map_err(|Malformed| damaged(key))?;
             }
         }
