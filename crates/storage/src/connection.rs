@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use rusqlite::Connection;
+use rusqlite::config::DbConfig;
 
 /// Opens or creates a database whose syncs reach the medium.
 ///
@@ -10,6 +11,8 @@ use rusqlite::Connection;
 /// `checkpoint_fullfsync` when it moves its log into the main file. Other systems ignore both.
 pub(crate) fn open_for_writing(path: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open(path)?;
+    // The triggers of a checkpoint mark the writes of other programs.
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
     connection.pragma_update(None, "fullfsync", true)?;
     connection.pragma_update(None, "checkpoint_fullfsync", true)?;
     Ok(connection)

@@ -120,7 +120,10 @@ async fn a_backlog_with_lost_rows_is_salvaged() {
     let path = directory.path();
     let change = |statement: &str, number: u64| {
         let sql = format!("{statement} WHERE key = (SELECT key FROM live ORDER BY key LIMIT 1 OFFSET {number})");
-        assert_eq!(Connection::open(path.join("shard-0.sqlite")).expect("it opens").execute(&sql, []), Ok(1));
+        let connection = Connection::open(path.join("shard-0.sqlite")).expect("it opens");
+        // A failing disk runs no triggers.
+        connection.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false).expect("it is set");
+        assert_eq!(connection.execute(&sql, []), Ok(1));
     };
     let server = Running::start(settings_with_budget(path, None)).await;
     let mail = fill(&server.client(), "mail", 0).await;

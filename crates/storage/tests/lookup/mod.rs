@@ -132,3 +132,24 @@ fn a_fetch_reports_damage() {
         assert!(matches!(outcome, Err(StorageError::Damaged { .. })), "{sql}: {outcome:?}");
     }
 }
+
+/// Goal: after another program has moved a live task out of a range, a fetch and a start fail until a salvage.
+#[test]
+fn an_edit_of_live_tasks_is_damage() {
+    const LIVE: Schema = Schema { tables: &[Table { name: "live", ..SCHEMA.tables[0] }], views: &[] };
+    for sql in ["UPDATE live SET options = NULL WHERE key = 5", "DELETE FROM live WHERE key = 5"] {
+        let folder = Folder::new("lookup-edit");
+        let mut file = filled(open(&folder, LIVE));
+        check(file.rows().lookup().expect("it has indexes"));
+        rusqlite::Connection::open(folder.file()).and_then(|other| other.execute_batch(sql)).expect("it runs");
+        let (readable, outcome) =
+            file.reader().expect("it opens").fetch(|rows| [walk(rows, BY_END, 9).is_ok(), rows.get(0, 0, 5).is_ok()]);
+        assert_eq!(readable, [false, false], "{sql}");
+        assert!(matches!(outcome, Err(StorageError::Damaged { .. })), "{sql}: {outcome:?}");
+        drop(file);
+        let start = || walk(open(&folder, LIVE).rows().lookup().expect("it has indexes"), BY_END, 9);
+        assert!(start().is_err(), "{sql}");
+        storage::checkpoint::drop_damaged_rows(&folder.file(), LIVE).expect("it is written");
+        assert_eq!(start(), Ok(vec![(9, 1), (10, 0), (i64::MAX, 4)]));
+    }
+}

@@ -10,7 +10,9 @@ use rusqlite::Connection;
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::scan::bind;
-use crate::checkpoint::sqlite::{Condition, Rows, encode, error, fill_in, index_name, name, terms, wrong_checksum};
+use crate::checkpoint::sqlite::{
+    Condition, Rows, edits, encode, error, fill_in, index_name, name, terms, wrong_checksum,
+};
 use crate::error::unreadable;
 
 impl Rows<'_> {
@@ -67,16 +69,19 @@ impl Rows<'_> {
                 return Err(self.damaged(format!("row {neighbour} of table {table_name} is out of order")));
             }
         }
+        edits::verify(self.connection, self.path)?;
         Ok(None)
     }
 
-    /// See [`RowLookup::walk`]. Entries have no checksum, so the order comes from the verified row.
+    /// See [`RowLookup::walk`]. Entries have no checksum, so group and order come from the verified row.
     pub(super) fn walk(&self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
         let failed = error(self.path, "read");
+        edits::verify(self.connection, self.path)?;
         let table = &self.schema.tables[usize::from(range.table)];
         let index = &table.indexes[range.index];
         let by = index_name(table.name, index);
         let order_term = index.order.map(|term| table.term(term));
+        let group_terms: Vec<_> = index.group.iter().copied().map(|term| table.term(term)).collect();
         let is_one_group = range.group.len() == index.group.len();
         let (mut last, mut bytes) = (range.after, Vec::new());
         for seek in terms::seeks(Some(index), range.group, range.after, false) {
@@ -87,7 +92,9 @@ impl Rows<'_> {
             while let Some(row) = rows.next().map_err(&failed)? {
                 let key = self.load((range.table, 0), row, &mut bytes)?;
                 let order = order_term.and_then(|term| term.number(Row(&bytes))).unwrap_or(0);
-                if is_one_group && Some((order, key)) <= last {
+                let is_in_group =
+                    group_terms.iter().zip(range.group).all(|(term, value)| term.of(Row(&bytes)) == *value);
+                if !is_in_group || (is_one_group && Some((order, key)) <= last) {
                     return Err(self.damaged(format!("row {key} is out of order in index {by}")));
                 }
                 last = Some((order, key));

@@ -22,6 +22,7 @@
 //! log into the main file: a power failure could tear the copy, and the log would not be there to repair it.
 
 mod caches;
+mod edits;
 mod held_log;
 mod image;
 mod in_place;
@@ -224,6 +225,7 @@ impl SqliteCheckpoint {
         // An earlier build may have made other views and fewer indexes.
         make_views(&checkpoint.connection, &schema, &checkpoint.tables).map_err(&failed)?;
         checkpoint.add_indexes().map_err(&failed)?;
+        edits::watch(&checkpoint.connection).map_err(&failed)?;
         // The file's name must be durable before the write-ahead log frees entries that the checkpoint covers.
         install::sync_folder(&install::folder(path))?;
         Ok(checkpoint)

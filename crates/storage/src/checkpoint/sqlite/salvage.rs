@@ -6,7 +6,7 @@ use base::rows::{Schema, TableId};
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::verify::{damaged_keys, verify_remaining};
-use crate::checkpoint::sqlite::{check_tables, error, index_name, name};
+use crate::checkpoint::sqlite::{check_tables, edits, error, index_name, name};
 use crate::connection::open_for_writing;
 
 /// A row that [`drop_damaged_rows`] has removed.
@@ -39,6 +39,7 @@ pub fn drop_damaged_rows(path: &Path, schema: Schema) -> Result<Vec<DroppedRow>,
             dropped.push(DroppedRow { table, key });
         }
     }
+    edits::clear(&connection).map_err(&failed)?;
     verify_remaining(&connection, path)?;
     Ok(dropped)
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use rusqlite::{Connection, Error, ErrorCode, OptionalExtension};
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::{Condition, encode, error, open_read_only, read_meta, wrong_checksum};
+use crate::checkpoint::sqlite::{Condition, edits, encode, error, open_read_only, read_meta, wrong_checksum};
 
 /// Verifies the checkpoint file at `path`. The time depends on the file's size.
 ///
@@ -40,6 +40,7 @@ pub(super) fn verify_structure(connection: &Connection, path: &Path) -> Result<(
 
 /// Verifies that the table `live` has as many rows as the table `shard` says, if the file has both. No checksum reveals
 /// a deleted row, and a start does not read a backlog. This reads the pages of `live`, but decodes no row.
+/// Also reports [`edits`] that have kept the number.
 pub(super) fn verify_count(connection: &Connection, path: &Path) -> Result<(), StorageError> {
     let failed = |cause: Error| as_damage(error(path, "read")(cause));
     for table in ["live", "shard"] {
@@ -54,7 +55,7 @@ pub(super) fn verify_count(connection: &Connection, path: &Path) -> Result<(), S
         let what = format!("table live holds {found} tasks and should hold {expected}");
         return Err(StorageError::damaged(&path.display().to_string(), None, what));
     }
-    Ok(())
+    edits::verify(connection, path).map_err(as_damage)
 }
 
 fn as_damage(error: StorageError) -> StorageError {
