@@ -14,6 +14,9 @@ pub const ENTRY_OPERATIONS_MAX: usize = 32_768;
 /// ones.
 pub const DUE_PER_ENTRY: usize = 4_096;
 
+/// The same once a shard allows paging: the entry waits for these tasks, and memory must hold them all.
+pub const PAGED_DUE_PER_ENTRY: usize = 512;
+
 /// Maximum number of entries that one turn of the loop proposes for a shard before one sync.
 pub const ENTRIES_PER_TURN: usize = 8;
 
@@ -39,6 +42,9 @@ pub const WAITING_MAX: usize = 4 * WAITING_PER_ORIGINATOR;
 
 /// Operations wait until a majority has the previous batch, but at most for this time after it.
 pub const BATCH_HELD_MAX: Millis = Millis(2);
+
+/// The same while an entry waits for rows. Further entries would queue behind it, each with a fetch of its own.
+pub const BATCH_HELD_BY_FETCH_MAX: Millis = Millis(100);
 
 /// If a leader loses its role, its pending requests wait at most this long for a new leader, which determines their
 /// outcome. After that, their outcome is unknown.

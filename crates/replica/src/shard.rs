@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use base::channel::Channels;
 use base::codec::{Reader, Write as _};
 use base::limits::{
-    BATCH_HELD_MAX, ENTRIES_PER_TURN, LEADERLESS_MAX, SHARED_FOR, SHARED_OPERATIONS, UNAPPLIED_BYTES_MAX, WAITING_MAX,
-    WAITING_PER_ORIGINATOR,
+    BATCH_HELD_BY_FETCH_MAX, BATCH_HELD_MAX, ENTRIES_PER_TURN, LEADERLESS_MAX, SHARED_FOR, SHARED_OPERATIONS,
+    UNAPPLIED_BYTES_MAX, WAITING_MAX, WAITING_PER_ORIGINATOR,
 };
 use base::log::{Entry, HardState};
 use base::machine::{Admission, Effects as MachineEffects, EntryInfo, StateMachine, WaitKey};
@@ -1217,7 +1217,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Returns `None` while [`UNAPPLIED_BYTES_MAX`] is reached, until the next applied entry, and while the shard is
     /// stalled.
     fn next_batch(&self) -> Option<Mono> {
-        let held_until = if self.proposals.is_empty() { Mono(0) } else { self.last_batch + BATCH_HELD_MAX };
+        let held_max = if self.paging.holds_entry() { BATCH_HELD_BY_FETCH_MAX } else { BATCH_HELD_MAX };
+        let held_until = if self.proposals.is_empty() { Mono(0) } else { self.last_batch + held_max };
         let has_room = self.unapplied_bytes < UNAPPLIED_BYTES_MAX && !self.is_stalled;
         (!self.batch.is_empty() && self.stamper.is_some() && !self.is_swapping() && has_room).then_some(held_until)
     }

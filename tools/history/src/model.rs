@@ -149,7 +149,12 @@ impl Model {
                 self.is_conserving = *begins;
                 Ok(Answer::Done)
             }
-            Call::SetStorageQuota | Call::AllowPaging | Call::Declare => Ok(Answer::Done),
+            Call::SetStorageQuota | Call::Declare => Ok(Answer::Done),
+            Call::AllowPaging => {
+                // Source: docs/internals/entries.md, operation 60.
+                self.due_per_entry = self.due_per_entry.min(512);
+                Ok(Answer::Done)
+            }
             Call::ForgetSessions { idle_since, keep } => Ok(self.forget_sessions(*idle_since, *keep)),
             Call::Read { tenant, task, .. } => Ok(match self.view(*task).filter(|view| view.tenant == *tenant) {
                 Some(view) => Answer::Found(Box::new(view)),
@@ -642,7 +647,7 @@ impl Model {
         while grants.len() < usize::from(claim.count) {
             let Some((priority, queue, key)) = self.next(claim) else { break };
             if self.has_expired(key) {
-                if self.expired == self.due_per_entry {
+                if self.expired >= self.due_per_entry {
                     break;
                 }
                 self.expired += 1;

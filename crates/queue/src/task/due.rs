@@ -34,10 +34,10 @@ impl TaskStore {
     /// Processes pauses, rates, expiries and tasks that became due, at most as many as the limit for an entry, in this
     /// order. Tasks are ordered by time and key.
     pub(crate) fn due_phase(&mut self, observer: &mut impl TaskObserver) {
-        let ended = self.end_pauses(self.due_per_entry);
-        let ended = ended + self.open_gates(self.due_per_entry - ended);
-        let ended = ended + self.end_expired(self.due_per_entry - ended, observer);
-        for _ in ended..self.due_per_entry {
+        let ended = self.end_pauses(self.due_limit());
+        let ended = ended + self.open_gates(self.due_limit() - ended);
+        let ended = ended + self.end_expired(self.due_limit() - ended, observer);
+        for _ in ended..self.due_limit() {
             let Some(key) = self.tasks.due.next(&self.clocks) else { return };
             let slot = self.tasks.find(key).expect("what is due is live");
             match &self.tasks.get(slot).stage {

@@ -101,7 +101,7 @@ impl TaskStore {
     /// Counts an expired task that a claim is about to end. Returns false if the claims of the entry have reached their
     /// limit.
     pub(crate) fn count_expiry(&mut self) -> bool {
-        let is_allowed = self.counts.expiries != self.due_per_entry;
+        let is_allowed = self.counts.expiries < self.due_limit();
         self.counts.expiries += usize::from(is_allowed);
         is_allowed
     }

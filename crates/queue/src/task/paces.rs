@@ -86,7 +86,7 @@ impl TaskStore {
 
     /// Forgets fairness keys whose credit is full, at most as many as the limit for an entry.
     pub(crate) fn forget_paces(&mut self) {
-        for _ in 0..self.due_per_entry {
+        for _ in 0..self.due_limit() {
             let first = self.tasks.full_credits.first().filter(|(time, ..)| *time <= self.clocks.lease);
             let Some((_, queue, name)) = first.cloned() else { return };
             if self.keyed(queue).paces[&name].opening.is_some() {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::limits::DUE_PER_ENTRY;
+use base::limits::{DUE_PER_ENTRY, PAGED_DUE_PER_ENTRY};
 use base::machine::{EntryInfo, ShardInfo};
 use base::{Index, Millis, ScheduleTime, Stamps, Term};
 
@@ -49,7 +49,7 @@ pub(crate) struct TaskStore {
     /// See [`crate::Op::AllowPaging`].
     pub(super) paging_head: Option<u32>,
     /// Maximum number of delays and leases that end at the start of an entry.
-    pub(super) due_per_entry: usize,
+    due_per_entry: usize,
 
     // The entry that is being applied.
     pub(super) entry: EntryInfo,
@@ -118,6 +118,11 @@ impl TaskStore {
 
     pub(crate) fn limit_due(&mut self, due_per_entry: usize) {
         self.due_per_entry = due_per_entry;
+    }
+
+    /// Returns the number of deadlines that an entry handles.
+    pub(super) fn due_limit(&self) -> usize {
+        if self.paging_head.is_some() { self.due_per_entry.min(PAGED_DUE_PER_ENTRY) } else { self.due_per_entry }
     }
 
     pub(crate) fn limit_payload_memory(&mut self, bytes_max: u64) {

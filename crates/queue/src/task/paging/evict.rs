@@ -4,19 +4,41 @@
 use crate::state::dirty::DirtyMark;
 use crate::state::paging::{REDRIVABLE_BYTES, RESIDENT_BYTES, Sweep, weight};
 use crate::state::task::{Slot, Stage, Task};
-use crate::state::window::{Position, Sequence, position_of};
+use crate::state::window::{Order, Position, Sequence, position_of};
 use crate::task::store::TaskStore;
 
 /// Number of tasks that a sweep examines in a turn. It exceeds the rows that a turn can fetch and save.
 const SWEPT_PER_TURN: usize = 4_096;
 
+/// The length of an idle head if memory allows it, as a multiple of the shortest one.
+const USUAL_HEADS: usize = 16;
+
 /// Each save reduces the allowance for kept tasks by one part in this number.
 const SAVES_PER_SWEEP: u64 = 1_024;
 
 impl TaskStore {
-    /// Returns the number of tasks that each sequence keeps in memory.
+    /// Returns the least number of tasks that each sequence keeps in memory.
     pub(super) fn shortest_head(&self) -> usize {
         self.paging_head.unwrap_or(u32::MAX) as usize
+    }
+
+    /// Returns the length of an idle head of a queue. All heads together take as much memory as the other tasks may.
+    pub(super) fn usual_head(&self, queue: u32) -> usize {
+        self.share_of(queue, self.paging.sequences).min(self.shortest_head() * USUAL_HEADS)
+    }
+
+    /// Returns how many tasks of a queue fit into one of `parts` of the limit, and at least the shortest head.
+    pub(super) fn share_of(&self, queue: u32, parts: usize) -> usize {
+        let sizes = self.tasks.queue(queue).sizes;
+        let tasks = self.paging.bytes_max / (RESIDENT_BYTES + sizes.extras / sizes.tasks.max(1));
+        (tasks as usize / parts.max(1)).max(self.shortest_head())
+    }
+
+    /// Returns the number of sequences that are longer than the shortest head.
+    fn long_sequences(&self) -> usize {
+        let shortest = self.shortest_head() as u64;
+        let queues = self.tasks.queues.numbered_from(0).filter(|(_, queue)| queue.sizes.tasks > shortest);
+        queues.map(|(_, queue)| Order::all().filter(|order| queue.waiting(*order) > shortest).count()).sum()
     }
 
     /// Returns an estimate of the memory of all tasks, without payloads, in bytes.
@@ -54,6 +76,7 @@ impl TaskStore {
         }
         let mut sweep = self.paging.sweep.take().unwrap_or_else(|| {
             (self.paging.has_saved, self.paging.fetched_bytes) = (false, 0);
+            self.paging.sequences = self.long_sequences();
             Sweep::default()
         });
         if (0..SWEPT_PER_TURN).all(|_| self.sweep_live(&mut sweep) || self.sweep_ended(&mut sweep)) {
@@ -100,17 +123,17 @@ impl TaskStore {
 
     /// Returns whether a position is behind the head of its sequence. A sweep gives each head its length once.
     fn is_behind_head(&mut self, sequence: Sequence, position: Position, sweep: &mut Sweep) -> bool {
-        let shortest = self.shortest_head();
+        let usual = self.usual_head(sequence.queue);
         // A sequence that was fetched to its end has no window whose target could protect it.
         let is_needed = self.paging.awaited.contains(&sequence) && self.window(sequence).is_none();
-        if is_needed || self.tasks.queue(sequence.queue).waiting(sequence.order) <= shortest as u64 {
+        if is_needed || self.tasks.queue(sequence.queue).waiting(sequence.order) <= usual as u64 {
             return false;
         }
         if sweep.trimmed.insert(sequence) || self.window_mut(sequence).head == 0 {
             let is_growing = self.paging.short.contains(&sequence);
             let window = self.window_mut(sequence);
             let target = if is_growing { window.target } else { std::mem::take(&mut window.target) };
-            self.set_head(sequence, target.max(shortest));
+            self.set_head(sequence, target.max(usual));
         }
         self.window_mut(sequence).frontier < position
     }

@@ -58,7 +58,7 @@ impl TaskStore {
         }
         walks.sort_by_key(|(head, _)| *head);
         let expiries = self.paging.expiry_frontier.filter(|_| self.paging.wants_expiries);
-        let expiries = expiries.map(|after| Walk { of: None, after, rows_max: 2 * self.shortest_head() });
+        let expiries = expiries.map(|after| Walk { of: None, after, rows_max: self.due_limit() });
         expiries.into_iter().chain(walks.into_iter().map(|(_, walk)| walk)).collect()
     }
 

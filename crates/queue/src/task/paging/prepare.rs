@@ -12,8 +12,8 @@ use crate::types::id::TaskKey;
 /// A head is filled ahead for this number of further entries like the current one.
 const ENTRIES_AHEAD: usize = 8;
 
-/// The limit of that for all sequences together, as a multiple of the shortest head.
-const HEADS_AHEAD_MAX: usize = 32;
+/// The limit of that for all sequences together, as a part of the memory for tasks that could be paged out.
+const AHEAD_PARTS: usize = 4;
 
 /// What the operations of an entry, or a query, can touch at most.
 #[derive(Default)]
@@ -42,9 +42,9 @@ impl TaskStore {
     pub(crate) fn prepare_entry(&mut self, stamps: Stamps, reach: &Reach<'_>) -> bool {
         let now =
             Stamps { lease: self.clocks.lease.max(stamps.lease), schedule: self.clocks.schedule.max(stamps.schedule) };
-        self.paging.wants_expiries = !self.has_expired(now, 2 * self.due_per_entry);
+        self.paging.wants_expiries = !self.has_expired(now, 2 * self.due_limit());
         let has_heads = self.prepare_heads(&self.taken(now, reach));
-        let is_ready = has_heads && self.has_expired(now, self.due_per_entry) && self.knows_all(reach);
+        let is_ready = has_heads && self.has_expired(now, self.due_limit()) && self.knows_all(reach);
         self.paging.horizon = Some(now.schedule);
         if !is_ready {
             self.name(reach);
@@ -90,7 +90,7 @@ impl TaskStore {
 
     /// Returns how many tasks an entry can take from the head of each sequence that continues on disk.
     fn taken(&self, now: Stamps, reach: &Reach<'_>) -> BTreeMap<Sequence, usize> {
-        let (due, limit) = (&self.tasks.due, self.due_per_entry);
+        let (due, limit) = (&self.tasks.due, self.due_limit());
         let expired = due.expiries.iter().take_while(|(time, _)| *time <= now.schedule).take(limit);
         let mut leaving: Vec<u64> = expired.map(|(_, key)| *key).collect();
         // Claims end the expired tasks that the due phase has left.
@@ -135,10 +135,10 @@ impl TaskStore {
 
     /// Returns whether each head outlasts an entry, and asks for more tasks where one runs low.
     fn prepare_heads(&mut self, taken: &BTreeMap<Sequence, usize>) -> bool {
-        let shortest = self.shortest_head();
         let mut is_ready = true;
         for (sequence, count) in taken {
-            let ahead = (count * ENTRIES_AHEAD).min(shortest * HEADS_AHEAD_MAX / taken.len()).max(shortest);
+            let ahead_max = self.share_of(sequence.queue, AHEAD_PARTS * taken.len());
+            let ahead = (count * ENTRIES_AHEAD).max(self.usual_head(sequence.queue)).min(ahead_max);
             let window = self.window_mut(*sequence);
             window.target = window.target.max(count + ahead);
             let is_enough = window.head > *count;

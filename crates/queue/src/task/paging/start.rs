@@ -12,8 +12,8 @@ use crate::task::paging::fetch::{live_range, missing_rows, walk_after};
 use crate::task::store::TaskStore;
 use crate::types::task_state::State;
 
-/// The number of tasks that each ready list, and each queue's delayed tasks of one clock, keep in memory.
-pub const PAGING_HEAD: u32 = 256;
+/// The least number of tasks that each ready list, and each queue's delayed tasks of one clock, keep in memory.
+pub const PAGING_HEAD: u32 = 16;
 
 impl TaskStore {
     /// See [`crate::Op::AllowPaging`].
