@@ -72,7 +72,7 @@ pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
     Ok(format!(
         "### Draining from disk\n\n\
          Workers claim and complete {} saved tasks of {count} node(s), 100 at a time. The operating system has the \
-         file in its cache.\nMedian ratio: **{ratio:.2}** (target: at least 0.7).\n\n\
+         file in its cache.\nMedian ratio: **{ratio:.2}**.\n\n\
          | round | from memory, tasks/s | from disk, tasks/s | ratio |\n|--:|--:|--:|--:|\n{rows}",
         thousands(tasks),
     ))
@@ -111,7 +111,7 @@ pub(super) fn other_queue(bench: &Bench, sizes: &Sizes) -> Result<String> {
          The p99 of creations in other queues, on {count} node(s) with 256 MiB each, while one queue is filled and \
          drained at {} tasks/s for {seconds} s each.\nThe long queue never has fewer than {} tasks. The short one \
          alternates between fill and drain every second.\n\
-         Median ratios: **{fill:.2}** during the fill and **{drain:.2}** during the drain (target: at most 2).\n\n\
+         Median ratios: **{fill:.2}** during the fill and **{drain:.2}** during the drain.\n\n\
          | round | during the | short queue, ms | long queue, ms | ratio |\n|--:|---|--:|--:|--:|\n{rows}",
         thousands(rate),
         thousands(tasks),

@@ -309,7 +309,8 @@ impl Listing {
         let Search { with_payload, with_result, .. } = self.search;
         let is_live = source.table == LIVE;
         let with_preview = self.preview_bytes > 0;
-        if !with_payload {
+        // Otherwise the size of its record includes these.
+        if !with_payload || is_live {
             self.bytes += view.error.len() + view.options.as_deref().map_or(0, TaskMetadata::size);
         }
         if !with_payload && !with_preview && (!with_result || is_live) {

@@ -19,6 +19,9 @@ const PAGED: &str = "codeq_tasks_paged";
 /// The number of tasks in each queue.
 const TASKS: u64 = 300;
 
+/// A memory budget with which all heads have their least length.
+const TINY_BUDGET: u64 = 64 << 10;
+
 /// The rate of bulk operations, in tasks per second.
 const RATE: u64 = 50_000;
 
@@ -76,7 +79,7 @@ async fn tasks_on_disk_behave_like_the_others() {
     let spam = fill(&client, "spam", 0).await;
     server.stop().await;
 
-    let server = Running::start(with_budget(Some(1 << 20))).await;
+    let server = Running::start(with_budget(Some(TINY_BUDGET))).await;
     let client = server.client();
     client.until_metric(PAGED, (3 * (TASKS - u64::from(PAGING_HEAD))) as f64).await;
     let read = client.task(&mail[270]).await;
@@ -128,7 +131,7 @@ async fn a_backlog_with_lost_rows_is_salvaged() {
     let server = Running::start(settings_with_budget(path, None)).await;
     let mail = fill(&server.client(), "mail", 0).await;
     server.stop().await;
-    let server = Running::start(settings_with_budget(path, Some(1 << 20))).await;
+    let server = Running::start(settings_with_budget(path, Some(TINY_BUDGET))).await;
     server.client().until_metric(PAGED, (TASKS - u64::from(PAGING_HEAD)) as f64).await;
     server.stop().await;
 

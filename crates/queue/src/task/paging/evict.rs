@@ -13,6 +13,9 @@ const SWEPT_PER_TURN: usize = 4_096;
 /// The length of an idle head if memory allows it, as a multiple of the shortest one.
 const USUAL_HEADS: usize = 16;
 
+/// Idle heads together take one part in this number of the limit, and so do the tasks that are fetched ahead.
+const HEADS_PART: u64 = 4;
+
 /// Each save reduces the allowance for kept tasks by one part in this number.
 const SAVES_PER_SWEEP: u64 = 1_024;
 
@@ -22,15 +25,15 @@ impl TaskStore {
         self.paging_head.unwrap_or(u32::MAX) as usize
     }
 
-    /// Returns the length of an idle head of a queue. All heads together take as much memory as the other tasks may.
+    /// Returns the length of an idle head of a queue.
     pub(super) fn usual_head(&self, queue: u32) -> usize {
         self.share_of(queue, self.paging.sequences).min(self.shortest_head() * USUAL_HEADS)
     }
 
-    /// Returns how many tasks of a queue fit into one of `parts` of the limit, and at least the shortest head.
+    /// Returns how many tasks of a queue fit into one of `parts` of the memory for heads, and at least the shortest head.
     pub(super) fn share_of(&self, queue: u32, parts: usize) -> usize {
         let sizes = self.tasks.queue(queue).sizes;
-        let tasks = self.paging.bytes_max / (RESIDENT_BYTES + sizes.extras / sizes.tasks.max(1));
+        let tasks = self.paging.bytes_max / HEADS_PART / (RESIDENT_BYTES + sizes.extras / sizes.tasks.max(1));
         (tasks as usize / parts.max(1)).max(self.shortest_head())
     }
 

@@ -12,9 +12,6 @@ use crate::types::id::TaskKey;
 /// A head is filled ahead for this number of further entries like the current one.
 const ENTRIES_AHEAD: usize = 8;
 
-/// The limit of that for all sequences together, as a part of the memory for tasks that could be paged out.
-const AHEAD_PARTS: usize = 4;
-
 /// What the operations of an entry, or a query, can touch at most.
 #[derive(Default)]
 pub(crate) struct Reach<'a> {
@@ -137,7 +134,7 @@ impl TaskStore {
     fn prepare_heads(&mut self, taken: &BTreeMap<Sequence, usize>) -> bool {
         let mut is_ready = true;
         for (sequence, count) in taken {
-            let ahead_max = self.share_of(sequence.queue, AHEAD_PARTS * taken.len());
+            let ahead_max = self.share_of(sequence.queue, taken.len());
             let ahead = (count * ENTRIES_AHEAD).max(self.usual_head(sequence.queue)).min(ahead_max);
             let window = self.window_mut(*sequence);
             window.target = window.target.max(count + ahead);

@@ -63,6 +63,18 @@ fn a_short_queue_never_fetches_beside_a_backlog() {
 }
 
 #[test]
+fn heads_shrink_when_more_queues_are_long() {
+    let mut member = with_paging();
+    // A quarter of this holds 40 tasks.
+    member.shard.machine.limit_resident(40 << 10);
+    let in_memory = ["a", "b", "c", "d"].map(|command| {
+        create(&mut member, &Create { command, ..mail() }, 200);
+        member.usage().live_tasks - save_and_evict(&mut member)
+    });
+    assert_eq!(in_memory, [32, 2 * 20, 3 * 13, 4 * 10]);
+}
+
+#[test]
 fn a_damaged_row_stops_only_what_needs_it() {
     let mut member = with_paging();
     let ids = create(&mut member, &mail(), 20);
