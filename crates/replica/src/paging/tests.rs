@@ -238,6 +238,8 @@ fn waiting_entries_are_limited() {
     node.submit(1);
     assert!(!node.replica.shard(SHARD).is_behind_with_fetches());
     (0..40).for_each(|_| node.submit(RESIDENT));
+    assert!(!node.replica.shard(SHARD).is_behind_with_fetches(), "the leader holds these operations back");
+    (0..40).for_each(|_| node.advance(base::limits::BATCH_HELD_BY_FETCH_MAX));
     assert!(node.replica.shard(SHARD).is_behind_with_fetches());
     node.fetch(Disk::Intact);
     assert!(!node.replica.shard(SHARD).is_behind_with_fetches());
