@@ -33,6 +33,7 @@ const KNOWN_CYCLES: &[KnownCycle] = &[
             "checkpoint::memory",
             "checkpoint::snapshot",
             "checkpoint::sqlite",
+            "checkpoint::sqlite::edits",
             "checkpoint::sqlite::image",
             "checkpoint::sqlite::in_place",
             "checkpoint::sqlite::indexes",

@@ -10,6 +10,7 @@ use queue::groups::Grouping;
 use queue::history::{HistoryKind, REASON_BYTES_MAX, entries};
 use queue::listing::{Listing, Order, PAGE_BYTES_MAX, Reached, Search};
 use queue::op::{Create, End, LeaseRef, Redrive};
+use queue::options::TaskMetadata;
 use queue::outcome::Grant;
 use queue::search::Filter;
 use queue::version::V0_4;
@@ -200,21 +201,17 @@ fn a_grouping_reads_beyond_one_page() {
     assert_eq!(grouping.most_frequent(1).0[0].1.count, count as u64);
 }
 
-/// Goal: a page, and so the step of a bulk operation, counts the stacks of live tasks beside their payloads.
+/// Goal: a page, and so the step of a bulk operation, counts the options of live tasks beside their payloads.
 #[test]
-fn stacks_fill_a_page_of_live_tasks() {
-    let (mut shard, stack) = (Shard::new(1_767_225_600_000), "x".repeat(STACK_BYTES_MAX));
-    let count = PAGE_BYTES_MAX / STACK_BYTES_MAX + 2;
-    let mut grants = Vec::new();
+fn options_fill_a_page_of_live_tasks() {
+    let (mut shard, count) = (Shard::new(1_767_225_600_000), 66);
+    let labels = [("large".into(), "x".repeat(PAGE_BYTES_MAX / 64).into())].into();
+    let options = TaskMetadata { labels, ..TaskMetadata::default() }.stored();
     for _ in 0..count {
-        shard.apply(&Op::Create(Create::new("acme", "mail", b"1")));
-        grants.extend(claim(&mut shard, "w"));
-    }
-    for grant in &grants {
-        report(&mut shard, &lease(grant).end(End::nack(None, "no card")), ErrorDetails { stack: &stack, ..DETAILS });
+        shard.apply(&Op::Create(Create { options: options.clone(), ..Create::new("acme", "mail", b"1") }));
     }
     shard.restart();
-    let filter = Filter { states: [State::Ready, State::Delayed].into(), ..Filter::of(&"acme".into()) };
+    let filter = Filter { states: [State::Ready].into(), ..Filter::of(&"acme".into()) };
     let order = Order::Created { descending: false };
     let search = Search { filter, order, limit: count + 1, with_payload: true, with_result: false };
     let mut look = StoreLook { store: &shard.store, schema: queue::schema() };

@@ -30,7 +30,7 @@ impl TaskStore {
         self.share_of(queue, self.paging.sequences).min(self.shortest_head() * USUAL_HEADS)
     }
 
-    /// Returns how many tasks of a queue fit into one of `parts` of the memory for heads, and at least the shortest head.
+    /// Returns how many tasks of a queue fit into one of `parts` of the memory for heads: at least the shortest head.
     pub(super) fn share_of(&self, queue: u32, parts: usize) -> usize {
         let sizes = self.tasks.queue(queue).sizes;
         let tasks = self.paging.bytes_max / HEADS_PART / (RESIDENT_BYTES + sizes.extras / sizes.tasks.max(1));
