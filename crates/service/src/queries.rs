@@ -9,13 +9,14 @@ use queue::admission::{ShardUsage, Storage};
 use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located, RoomLimit};
 use queue::bulk::Operation;
 use queue::history::Terms;
+use queue::op::Claim;
 use queue::outbox::{Dispatch, Mark};
-use queue::outcome::{Holding, OwnedCredential, QueueStats, QueuesOf};
+use queue::outcome::{Holding, Offer, OwnedCredential, QueueStats, QueuesOf};
 use queue::queue_policy::{QuotaView, TenantLimits};
 use queue::schedules::{DuePlace, SchedulePage, SchedulesOf};
 use queue::subscriptions::Subscription;
 use queue::webhooks::{CallbackPage, CallbacksOf};
-use queue::{Answer, Policy, Query, Rejection, TaskId, TaskView};
+use queue::{Answer, Op, Policy, Query, Rejection, TaskId, TaskView, codec};
 
 /// A query whose answer is a `T`.
 #[derive(Clone)]
@@ -89,6 +90,16 @@ pub fn lease(tenant: Arc<str>, id: TaskId, credential: OwnedCredential) -> Quest
 pub fn queue(tenant: Arc<str>, command: Arc<str>) -> Question<Box<QueueStats>> {
     Question::new(Query::Queue { tenant, command }, |answer| match answer {
         Answer::Queue(queue) => Some(queue),
+        _ => None,
+    })
+}
+
+/// Reads what a claim would find.
+pub fn offer(claim: Claim<'_>) -> Question<Option<Box<Offer>>> {
+    let mut bytes = Vec::new();
+    codec::encode(&Op::Claim(claim), &mut bytes);
+    Question::new(Query::Offer(bytes.into()), |answer| match answer {
+        Answer::Offer(offer) => Some(offer),
         _ => None,
     })
 }

@@ -65,6 +65,10 @@ pub(crate) fn answer(
             let lease = LeaseRef { tenant, task: id.key, credential };
             (Answer::Lease(leased_slot(store, &lease).map(|_| ())), None)
         }
+        Query::Offer(operation) => {
+            let Ok(Op::Claim(claim)) = codec::decode(operation) else { return (Answer::Offer(None), None) };
+            (Answer::Offer(store.offer_for(&claim).map(Box::new)), None)
+        }
         Query::Limits(tenant) => (Answer::Limits(store.tenant_limits(tenant)), None),
         Query::Quota(tenant) => (Answer::Quota(store.quota(tenant)), None),
         Query::Queue { tenant, command } => {

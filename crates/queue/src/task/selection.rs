@@ -8,8 +8,10 @@ use crate::state::limiter::Access;
 use crate::state::queue::Supplier;
 use crate::state::task::{Slot, Task, holder};
 use crate::state::wait_keys::{place_in, places_of, work_in, work_of};
+use crate::state::window::Order;
 use crate::task::store::TaskStore;
 use crate::types::op::{Claim, ClaimOrder};
+use crate::types::stats::Offer;
 use crate::types::task::PRIORITIES;
 
 impl TaskStore {
@@ -34,12 +36,7 @@ impl TaskStore {
             let (from_top, _, _, queue) = top.into_iter().chain(held).min()?;
             return Some(Selection { queue, priority: PRIORITIES - from_top, by_turn: true });
         }
-        let tops = claim.commands.iter().filter_map(|command| {
-            let queue = self.queue_id(claim.tenant, command)?;
-            let entry = &self.tasks.queues[queue as usize];
-            let priority = entry.top_priority()?;
-            entry.admits(|| holder(claim.worker, claim.instance)).then_some((queue, priority))
-        });
+        let tops = self.named_by(claim).filter_map(|queue| Some((queue, self.tasks.queue(queue).top_priority()?)));
         let best = |by_turn: bool| {
             let round = |queue: u32, priority: usize| {
                 if by_turn { self.tasks.queues[queue as usize].lists[priority].round } else { 0 }
@@ -57,6 +54,32 @@ impl TaskStore {
             ClaimOrder::Priority => best(false),
             ClaimOrder::Fair => best(true),
         }
+    }
+
+    /// Describes the tasks that a claim would find.
+    pub(crate) fn offer_for(&self, claim: &Claim<'_>) -> Option<Offer> {
+        let next = self.next_for(claim)?;
+        let turns = self.tasks.tenant(claim.tenant).filter(|_| claim.commands.is_empty()).map(|tenant| &tenant.turns);
+        let is_only_for_holders = |queue: &u32| self.tasks.queue(*queue).access == Access::Holders;
+        let outside_turns: Vec<u32> = match turns {
+            Some(_) => self.held_by(claim).filter(is_only_for_holders).collect(),
+            None => self.named_by(claim).collect(),
+        };
+        let ready = std::array::from_fn(|priority| {
+            let in_turns = turns.iter().flat_map(|turns| &turns[priority].waiting).map(|(_, _, queue)| queue);
+            let queues = in_turns.take(claim.count.into()).chain(&outside_turns);
+            queues.map(|queue| self.tasks.queue(*queue).waiting(Order::Ready(priority as u8))).sum()
+        });
+        let has_tasks = |queue: &&u32| self.tasks.queue(**queue).lists[next.priority].length > 0;
+        let queues = turns.map_or(0, |turns| turns[next.priority].waiting.len())
+            + outside_turns.iter().filter(has_tasks).count();
+        Some(Offer { priority: next.priority, ready_since: self.selected(&next).updated_at, queues, ready })
+    }
+
+    /// Returns the queues that a claim names, if they admit its worker.
+    fn named_by(&self, claim: &Claim<'_>) -> impl Iterator<Item = u32> + Clone {
+        let queues = claim.commands.iter().filter_map(|command| self.queue_id(claim.tenant, command));
+        queues.filter(|queue| self.tasks.queue(*queue).admits(|| holder(claim.worker, claim.instance)))
     }
 
     /// Returns the queues that limit the number of their holders and of which the worker holds a lease.

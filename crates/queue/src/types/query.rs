@@ -16,7 +16,7 @@ use crate::types::policy::Policy;
 use crate::types::queue_policy::{QuotaView, TenantLimits};
 use crate::types::rejection::Rejection;
 use crate::types::schedules::{DuePlace, SchedulePage, SchedulesOf};
-use crate::types::stats::{Holding, QueueStats};
+use crate::types::stats::{Holding, Offer, QueueStats};
 use crate::types::subscriptions::Subscription;
 use crate::types::task::TaskView;
 
@@ -109,6 +109,8 @@ pub enum Query {
         /// The name of the queue.
         command: Arc<str>,
     },
+    /// Returns what an encoded `Op::Claim` would find now.
+    Offer(Box<[u8]>),
     /// Returns the limits of all queues of a tenant together.
     Limits(Arc<str>),
     /// Returns the quota of a tenant with its usage.
@@ -244,6 +246,8 @@ pub enum Answer {
     Lease(Result<(), Rejection>),
     /// The statistics of a queue. All zero for an unknown queue.
     Queue(Box<QueueStats>),
+    /// What a claim would find. `None`: no task.
+    Offer(Option<Box<Offer>>),
     /// The limits of a tenant.
     Limits(TenantLimits),
     /// The quota of a tenant with its usage.

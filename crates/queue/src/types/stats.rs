@@ -29,6 +29,19 @@ impl Depth {
     }
 }
 
+/// What a shard has for a claim. A node compares the offers of several shards to choose one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Offer {
+    /// The priority of the task that the claim would get first.
+    pub priority: usize,
+    /// The time at which that task became ready.
+    pub ready_since: ScheduleTime,
+    /// The number of the claim's queues with ready tasks of that priority.
+    pub queues: usize,
+    /// The ready tasks of the claim's queues by priority. Counting can stop at the number that the claim asks for.
+    pub ready: [u64; PRIORITIES],
+}
+
 /// The counters of a queue since its creation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {

@@ -53,6 +53,7 @@ mod schedule_owners;
 mod schedules;
 mod server;
 mod sessions;
+mod shard_order;
 mod shortage;
 mod sso;
 mod sso_setups;

@@ -14,6 +14,7 @@ use queue::outcome::Grant;
 
 use crate::batch_queues::BatchQueues;
 use crate::caller::Caller;
+use crate::claim::ranking::{Plan, Ranking};
 use crate::claim::request::{ClaimRequest, ValidClaim};
 use crate::claim::undelivered::with_payloads;
 use crate::error::unavailable;
@@ -38,6 +39,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Leases tasks to workers.
 pub struct Claiming {
     shards: Shards,
+    ranking: Ranking,
     limits: Limits,
     waiting: Arc<Waiting>,
     rooms: Arc<Rooms>,
@@ -70,14 +72,12 @@ impl<'a> Claimant<'a> {
 /// The position of a claim, and its tasks.
 type Claimed = (Position, Vec<Grant>);
 
-/// The claims to submit, in order.
-type Plan<'a> = Vec<(ShardId, Claim<'a>)>;
-
 impl Claiming {
     /// Returns the service for a thread that uses `shards`.
     pub fn new(shared: &SharedState, shards: &Shards) -> Claiming {
         Claiming {
             shards: shards.clone(),
+            ranking: Ranking::default(),
             limits: shared.settings.limits,
             waiting: shared.waiting.clone(),
             rooms: shared.rooms.clone(),
@@ -256,10 +256,17 @@ impl Claiming {
         plan
     }
 
-    /// Claims tasks that are ready now. Asks one shard after the other.
+    /// Claims tasks that are ready now. Asks one shard after the other, the best one first.
     async fn claim_now(&self, plan: &Plan<'_>) -> Result<Claimed, Unavailable> {
+        // Boxed, because few claims need several shards.
+        let ranked = match **plan {
+            [(_, Claim { order: ClaimOrder::Priority | ClaimOrder::Fair, .. }), _, ..] => {
+                Some(Box::pin(self.ranking.rank(&self.shards, plan)).await)
+            }
+            _ => None,
+        };
         let mut claimed = Claimed::default();
-        for (shard, claim) in plan {
+        for (shard, claim) in ranked.as_ref().unwrap_or(plan) {
             claimed = self.claim_on(*shard, claim, None).await?;
             if !claimed.1.is_empty() {
                 break;

@@ -4,6 +4,7 @@
 //! [`Claiming::claim_until_served`] submits it. Leases that do not reach their worker are released at once.
 
 mod claiming;
+mod ranking;
 mod request;
 mod undelivered;
 
