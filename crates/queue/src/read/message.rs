@@ -9,7 +9,7 @@ const PIECES_MAX: usize = 200;
 const BEFORE_STATUS: [&str; 7] = ["status", "status code", "status_code", "statuscode", "exit code", "errno", "signal"];
 
 /// After these words, a number from 400 to 599 is a status code.
-const BEFORE_HTTP_STATUS: [&str; 17] = [
+const BEFORE_HTTP_STATUS: [&str; 18] = [
     "http",
     "http/1.1",
     "http/2",
@@ -27,6 +27,7 @@ const BEFORE_HTTP_STATUS: [&str; 17] = [
     "replied with",
     "responded with",
     "failed with",
+    "request failed",
 ];
 
 /// Before these words, a number from 400 to 599 is a status code.
@@ -35,6 +36,10 @@ const AFTER_HTTP_STATUS: [&str; 2] = [" Client Error", " Server Error"];
 /// After these words, a quoted name without digits is a part of the program or of its database.
 const BEFORE_NAME: [&str; 7] =
     ["(reading", "(setting", "attribute", "property", "module named", "column", "constraint"];
+
+/// The names in a date such as `Tue Nov 14 2023` or `Tue, 14 Nov 2023`.
+const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
+const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// A word, a quoted part, or any other single character.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +73,7 @@ fn quoted<'a>(before: &str, rest: &'a str) -> Option<Piece<'a>> {
         let (number, reason) = inner.split_once(' ').unwrap_or((inner, ""));
         is_status(before, number, "") && !has_digit(reason)
     } else {
-        ends_with_any(before, &BEFORE_NAME)
+        ends_with_any(before, &BEFORE_NAME) || follows_code(before)
     };
     Some(Piece { text: &rest[..inner.len() + 2], is_value: !is_fixed })
 }
@@ -90,7 +95,9 @@ fn word<'a>(before: &str, rest: &'a str) -> Option<Piece<'a>> {
     };
     let text = &rest[..(0..bytes.len()).take_while(belongs).count()];
     let is_hexadecimal = text.len() >= 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let is_value = is_hexadecimal || (has_digit(text) && !is_status(before, text, &rest[text.len()..]));
+    let after = &rest[text.len()..];
+    let is_variable = has_digit(text) && !is_status(before, text, after) && !is_error_code(before, text);
+    let is_value = is_hexadecimal || is_variable || is_in_date(text, after);
     (!text.is_empty()).then_some(Piece { text, is_value })
 }
 
@@ -100,13 +107,31 @@ fn has_digit(text: &str) -> bool {
 
 fn is_status(before: &str, word: &str, after: &str) -> bool {
     let Ok(number @ 0..1_000) = word.parse::<u16>() else { return false };
-    // After another word, as in "coupon code", a code can be anything.
-    let head = before.trim_end_matches(|c: char| !c.is_alphanumeric()).trim_end_matches(char::is_alphanumeric);
-    let is_code = ends_with_any(before, &["code"]) && !head.trim_end().ends_with(char::is_alphabetic);
-    let is_http = is_code
+    let is_http = follows_code(before)
         || ends_with_any(before, &BEFORE_HTTP_STATUS)
         || AFTER_HTTP_STATUS.iter().any(|words| after.starts_with(*words));
     ends_with_any(before, &BEFORE_STATUS) || ((400..600).contains(&number) && is_http)
+}
+
+/// Returns whether a text ends with the word "code" alone. After another word, as in "coupon code", it can be anything.
+fn follows_code(before: &str) -> bool {
+    let head = before.trim_end_matches(|c: char| !c.is_alphanumeric()).trim_end_matches(char::is_alphanumeric);
+    ends_with_any(before, &["code"]) && !head.trim_end().ends_with(char::is_alphabetic)
+}
+
+/// As in `error P2002`: one or two capitals and a number, directly after that word.
+fn is_error_code(before: &str, word: &str) -> bool {
+    let number = word.trim_start_matches(|c: char| c.is_ascii_uppercase());
+    let is_code = (1..=2).contains(&(word.len() - number.len())) && number.parse::<u16>().is_ok();
+    is_code
+        && before.strip_suffix(' ').is_some_and(|before| !before.ends_with(':') && ends_with_any(before, &["error"]))
+}
+
+fn is_in_date(word: &str, after: &str) -> bool {
+    let next = after.trim_start_matches([',', ' ']);
+    let has_number = next.starts_with(|c: char| c.is_ascii_digit());
+    let has_month = || next.get(..3).is_some_and(|name| MONTHS.contains(&name));
+    (MONTHS.contains(&word) && has_number) || (DAYS.contains(&word) && (has_number || has_month()))
 }
 
 /// Returns whether the last words of `text` are one of `phrases`, in any letter case.
@@ -133,6 +158,10 @@ mod tests {
             ("order 404 not found after 1.5s, balance -3.", "order # not found after #, balance #."),
             ("402 Client Error for order 402", "402 Client Error for order #"),
             ("bad coupon code 401 (code=402), error code 403", "bad coupon code # (code=402), error code 403"),
+            ("Request failed: 429, payment failed: 429", "Request failed: 429, payment failed: #"),
+            ("Prisma error P2002 for P2002, Error: A17", "Prisma error P2002 for #, Error: #"),
+            (r#"{"code":"NO_STOCK"}, coupon code 'SUN'"#, r#"{#:"NO_STOCK"}, coupon code #"#),
+            ("Tue Nov 14 2023 or Tue, 14 Nov 2023 is taken by May", "# # # # or #, # # # is taken by May"),
             ("KeyError: 404", "KeyError: #"),
             ("provider answered 402 for order 402", "provider answered 402 for order #"),
             ("HTTP 503 from 10.0.0.17:8080", "HTTP 503 from #"),
