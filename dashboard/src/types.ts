@@ -153,7 +153,7 @@ export interface components {
        * @description When it has ended.
        */
       finishedAt?: string;
-      /** @description The first 100 queues in which its own tasks wait for room. */
+      /** @description The first 100 queues in which its tasks, or those of its child batches, wait for room. */
       heldBy?: components["schemas"]["BatchHold"][];
       /** @description Names with values, for searches. */
       labels?: {

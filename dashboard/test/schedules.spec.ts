@@ -79,3 +79,24 @@ test("pause the schedule of a queue", async ({ dashboard, cluster }) => {
   await dialog.getByRole("button", { name: "Create" }).click();
   await expect(dialog.getByRole("alert")).toContainText("schedule_exists");
 });
+
+/** Goal: the form creates a schedule that starts batches, and its runs have the states of their batches. */
+test("a schedule that starts batches", async ({ dashboard, cluster }) => {
+  await create(cluster, { command: "test.etl", payload: 1 });
+  await open(dashboard, cluster.url, "queues/test.etl", "test.etl");
+  await dashboard.getByRole("button", { name: "New schedule" }).click();
+  const dialog = dashboard.getByRole("dialog");
+  await dialog.getByLabel("Name").fill("etl");
+  await dialog.getByRole("button", { name: "Interval" }).click();
+  await dialog.getByLabel("Time between two runs").fill("1s");
+  await dialog.getByRole("button", { name: "A batch" }).click();
+  await dialog.getByRole("button", { name: "Skip the run" }).click();
+  await expect(dialog).toContainText("While the batch of the last run has not ended");
+  await dialog.getByRole("button", { name: "Create" }).click();
+  const latest = dashboard.getByRole("region", { name: "Latest runs", exact: true });
+  await latest
+    .getByRole("row", { name: /etl Running/ })
+    .getByRole("link")
+    .click();
+  await expect(dashboard).toHaveURL(/\/batches\//);
+});

@@ -110,6 +110,11 @@ const OVERLAP = [
   { value: "skip", text: "Skip the run" },
 ] as const;
 
+const STARTS = [
+  { value: "task", text: "A task" },
+  { value: "batch", text: "A batch" },
+] as const;
+
 const ZONES = ["UTC", ...Intl.supportedValuesOf("timeZone").filter((zone) => zone !== "UTC")];
 
 /** Members of the task that the form has fields for. */
@@ -132,6 +137,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
   const [timeZone, setTimeZone] = useState(schedule?.timeZone ?? "UTC");
   const [missed, setMissed] = useState(schedule?.missed ?? "once");
   const [overlap, setOverlap] = useState<"allow" | "skip">(schedule?.overlap ?? "allow");
+  const [starts, setStarts] = useState<"task" | "batch">(schedule?.batch === true ? "batch" : "task");
   const [startAt, setStartAt] = useState(schedule?.startAt ?? "");
   const [endAt, setEndAt] = useState(schedule?.endAt ?? "");
   const [payload, setPayload] = useState(memberText(task, "payload") ?? "{}");
@@ -157,7 +163,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
     timeZone === "UTC" ? "" : ` --time-zone ${quoted(timeZone)}`,
     missed === "once" ? "" : ` --missed ${missed}`,
     overlap === "allow" ? "" : " --overlap skip",
-    schedule?.batch === true ? " --batch" : "",
+    starts === "batch" ? " --batch" : "",
     startAt === "" ? "" : ` --start-at ${quoted(startAt)}`,
     endAt === "" ? "" : ` --end-at ${quoted(endAt)}`,
     Number(priority) === 0 ? "" : ` --priority ${priority}`,
@@ -184,7 +190,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
           ...others.map((member) => `${JSON.stringify(member)}:${memberText(task, member) ?? "null"}`),
         ];
         const rule = kind === "cron" ? { cron: cron.trim() } : { intervalSeconds: seconds };
-        const batch = schedule?.batch ?? "";
+        const batch = starts === "batch" ? true : "";
         const set = Object.entries({ overlap: overlap === "skip" ? overlap : "", batch, startAt, endAt });
         const fields = { ...rule, timeZone, missed, ...Object.fromEntries(set.filter(([, value]) => value !== "")) };
         const body = `{"task":{${members.join()}},${JSON.stringify(fields).slice(1)}`;
@@ -234,11 +240,21 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
         <Choice label="Missed runs" value={missed} options={MISSED} onChange={setMissed} />
       </div>
       <div class="field">
-        <span>While the task of the last run has not ended</span>
+        <span>Each run starts</span>
+        <Choice label="What a run starts" value={starts} options={STARTS} onChange={setStarts} />
+      </div>
+      <div class="field">
+        <span>While the {starts} of the last run has not ended</span>
         <Choice label="Overlap" value={overlap} options={OVERLAP} onChange={setOverlap} />
       </div>
       <div class="pair">
-        <Field label="Start" value={startAt} onInput={setStartAt} placeholder="Now" hint="As in 2030-01-31T08:00:00Z" />
+        <Field
+          label="Start"
+          value={startAt}
+          onInput={setStartAt}
+          placeholder="None"
+          hint="As in 2030-01-31T08:00:00Z"
+        />
         <Field label="End" value={endAt} onInput={setEndAt} placeholder="Never" />
       </div>
       <PayloadField value={payload} onInput={setPayload} rows={5} />

@@ -3,11 +3,11 @@ import type { JSX } from "preact";
 
 import { previewQuery } from "../access";
 import { count, exact, wallTime } from "../format";
-import { read } from "../http";
+import { problemOf, read } from "../http";
 import { memberText } from "../json";
 import { to } from "../router";
 import { useResource } from "../resource";
-import type { NextRun, Schedule, TaskPage } from "../types";
+import type { Batch, NextRun, Schedule, TaskPage } from "../types";
 import {
   Badge,
   Button,
@@ -25,6 +25,7 @@ import {
 } from "../ui/basics";
 import { JsonText } from "../ui/json";
 import { whenText } from "../when";
+import { BatchTable } from "./batch-table";
 import { deleteSchedule, editSchedule, pauseOrResumeSchedule, routeOf, runSchedule } from "./schedule-actions";
 import { TaskTable } from "./task-table";
 
@@ -47,7 +48,8 @@ export function ScheduleDetail({ command, name }: { command: string; name: strin
         read<TaskPage>("v1/codeq/tasks", latest, signal),
       ]);
       const task = memberText(schedule.text, "task") ?? "{}";
-      return { schedule: schedule.value, task, tasks: tasks.value.tasks };
+      const batches = schedule.value.batch === true ? await batchesOf(tasks.value.tasks, signal) : [];
+      return { schedule: schedule.value, task, tasks: tasks.value.tasks, batches };
     },
     EVERY_MS,
   );
@@ -82,6 +84,21 @@ interface Loaded {
   task: string;
   /** Its latest tasks. */
   tasks: TaskPage["tasks"];
+  /** The batches that they have started. A run has ended only when its batch has. */
+  batches: Batch[];
+}
+
+/** Omits the batches that are no longer kept. */
+async function batchesOf(tasks: TaskPage["tasks"], signal: AbortSignal): Promise<Batch[]> {
+  const batchOf = async (id: string): Promise<Batch[]> => {
+    try {
+      return [(await read<Batch>(`v1/codeq/batches/${id}`, {}, signal)).value];
+    } catch (error) {
+      if (problemOf(error).code === "batch_not_found") return [];
+      throw error;
+    }
+  };
+  return (await Promise.all(tasks.flatMap(({ batchId }) => batchId ?? []).map(batchOf))).flat();
 }
 
 function Actions({ schedule, task, reload }: Loaded & { reload: () => void }): JSX.Element {
@@ -107,7 +124,7 @@ function Actions({ schedule, task, reload }: Loaded & { reload: () => void }): J
   );
 }
 
-function Content({ schedule, task, tasks }: Loaded): JSX.Element {
+function Content({ schedule, task, tasks, batches }: Loaded): JSX.Element {
   const { command, name, timeZone } = schedule;
   return (
     <>
@@ -134,6 +151,8 @@ function Content({ schedule, task, tasks }: Loaded): JSX.Element {
           <Panel title="Latest runs" aside={<a href={to(["tasks"], { command, scheduleId: name })}>All its tasks</a>}>
             {tasks.length === 0 ? (
               <Empty icon="tasks" title={schedule.runs === 0 ? "It has not run yet" : "Its tasks are no longer kept"} />
+            ) : batches.length > 0 ? (
+              <BatchTable batches={batches} label="Latest runs" />
             ) : (
               <TaskTable tasks={tasks} label="Latest runs" isOneQueue />
             )}
