@@ -57,7 +57,7 @@ pub struct BatchDetails {
     pub finished_at: Option<SystemTime>,
     /// The number of skipped tasks. They are in none of the `counts`.
     pub skipped: u64,
-    /// The first 100 queues in which its own tasks wait for room.
+    /// The first 100 queues in which its tasks, or those of its child batches, wait for room.
     pub held_by: Vec<BatchHold>,
     /// Its callback tasks. Empty if the batch has not changed since version 0.4.
     pub callbacks: Vec<BatchCallback>,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster::Freshness;
-use queue::batches::{BatchView, PartView, RoomLimit};
+use queue::batches::{BatchView, HOLDS_SHOWN_MAX, PartView, RoomLimit, home_of};
 
 use crate::queries;
 use crate::shards::Shards;
@@ -24,17 +24,24 @@ impl<'a> Holds<'a> {
         Holds { shards, reached: BTreeMap::new() }
     }
 
+    /// Also adds the holds of its child batches.
     pub(crate) async fn update_batch(&mut self, batch: &mut BatchView) {
         for part in &mut batch.tasks {
             self.update_part(&batch.tenant, part).await;
         }
         let Some(progress) = &mut batch.progress else { return };
+        // A running child batch counts as active.
+        if batch.counts.active > 0 {
+            let below = self.shards.read(home_of(&batch.id), queries::held_below(batch.id), Freshness::STALE).await;
+            progress.held_by.extend(below.into_iter().flat_map(|(_, holds)| holds));
+        }
         let mut sums: BTreeMap<(Arc<str>, RoomLimit), u64> = BTreeMap::new();
         for (command, recorded, tasks) in std::mem::take(&mut progress.held_by) {
             let limit = self.limit(&batch.tenant, &command).await.unwrap_or(recorded);
             *sums.entry((command, limit)).or_default() += tasks;
         }
-        progress.held_by = sums.into_iter().map(|((command, limit), tasks)| (command, limit, tasks)).collect();
+        let sums = sums.into_iter().take(HOLDS_SHOWN_MAX);
+        progress.held_by = sums.map(|((command, limit), tasks)| (command, limit, tasks)).collect();
     }
 
     pub(crate) async fn update_part(&mut self, tenant: &Arc<str>, part: &mut PartView) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
 use queue::admission::{ShardUsage, Storage};
-use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located, RoomLimit};
+use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, Hold, IdlePage, Located, RoomLimit};
 use queue::bulk::Operation;
 use queue::history::Terms;
 use queue::op::Claim;
@@ -228,6 +228,14 @@ pub fn held_task(batch: BatchId, number: u32) -> Question<Option<Arc<[u8]>>> {
 pub fn held_count(tenant: Arc<str>, commands: Vec<Arc<str>>) -> Question<u64> {
     Question::new(Query::HeldCount { tenant, commands }, |answer| match answer {
         Answer::HeldCount(count) => Some(count),
+        _ => None,
+    })
+}
+
+/// Reads where the tasks of a batch's descendants wait for room.
+pub fn held_below(id: BatchId) -> Question<Vec<Hold>> {
+    Question::new(Query::HeldBelow(id), |answer| match answer {
+        Answer::Holds(holds) => Some(holds),
         _ => None,
     })
 }

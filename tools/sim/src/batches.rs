@@ -274,8 +274,14 @@ impl World {
         let (home, epoch) = (home_of(&id), self.nodes[n].epoch);
         let leads = move |world: &World| world.nodes[n].epoch == epoch && world.led(n).contains(&home);
         self.propose(n, home, op, move |world, response| match outcome_of(response) {
-            Some(Outcome::Added(Addition::Done { id, .. })) if id != target => world.reach("batch-recognised"),
-            Some(Outcome::Done | Outcome::Added(Addition::Done { .. } | Addition::Unmatched(_))) => {
+            Some(Outcome::Added(Addition::Done { id, .. } | Addition::Unmatched(id) | Addition::Repeated(id)))
+                if id != target =>
+            {
+                world.reach("batch-recognised");
+            }
+            Some(
+                Outcome::Done | Outcome::Added(Addition::Done { .. } | Addition::Unmatched(_) | Addition::Repeated(_)),
+            ) => {
                 mark.into_iter().for_each(|mark| world.reach(mark));
             }
             Some(Outcome::Added(Addition::Dormant(child))) if leads(world) => world.wake_batch(n, child),

@@ -164,6 +164,7 @@ impl Addition {
             Addition::Done { id, has_discarded } => (id, u8::from(*has_discarded)),
             Addition::Dormant(id) => (id, 2),
             Addition::Unmatched(id) => (id, 3),
+            Addition::Repeated(id) => (id, 4),
         };
         bytes.extend_from_slice(id);
         bytes.put_u8(kind);
@@ -175,6 +176,7 @@ impl Addition {
             kind @ (0 | 1) => Ok(Addition::Done { id, has_discarded: kind == 1 }),
             2 => Ok(Addition::Dormant(id)),
             3 => Ok(Addition::Unmatched(id)),
+            4 => Ok(Addition::Repeated(id)),
             _ => Err(Malformed),
         }
     }

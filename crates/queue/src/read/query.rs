@@ -128,6 +128,7 @@ pub(crate) fn answer(
             let queues = commands.iter().filter_map(|command| store.queue_id(tenant, command));
             (Answer::HeldCount(queues.map(|queue| held.count_of(queue)).sum()), None)
         }
+        Query::HeldBelow(id) => (Answer::Holds(batches.held_below(id)), None),
         Query::ReachedLimit { tenant, command } => {
             (Answer::ReachedLimit(store.queue_id(tenant, command).and_then(|queue| reached_limit(store, queue))), None)
         }

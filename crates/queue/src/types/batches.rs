@@ -315,8 +315,10 @@ pub enum Addition {
         /// Some of the request had no effect: a key belongs to other content, or the child batch cannot change.
         has_discarded: bool,
     },
-    /// This child batch is new, and may double one of an earlier attempt for which this attempt has not asked.
+    /// The batch has the children, and also some of the same kind for which only earlier attempts have asked.
     Unmatched(BatchId),
+    /// Nothing is new: this attempt has already asked for all these children.
+    Repeated(BatchId),
     /// Nothing has changed. This child batch must wake first, because it may be the one in the request.
     Dormant(BatchId),
 }
@@ -489,14 +491,16 @@ pub struct BatchView {
     pub updated_at: ScheduleTime,
 }
 
+/// A queue in which tasks wait for room, with the limit and the number of tasks.
+pub type Hold = (Arc<str>, RoomLimit, u64);
+
 /// The fields of a [`BatchView`] that version 0.4 does not have.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchProgress {
     /// The number of skipped tasks, which are in no other count.
     pub skipped: u64,
-    /// The queues in which tasks wait for room, each with the limit and the number of tasks. At most
-    /// [`HOLDS_SHOWN_MAX`](crate::batches::HOLDS_SHOWN_MAX).
-    pub held_by: Vec<(Arc<str>, RoomLimit, u64)>,
+    /// At most [`HOLDS_SHOWN_MAX`](crate::batches::HOLDS_SHOWN_MAX) queues in which its own tasks wait.
+    pub held_by: Vec<Hold>,
     /// All callback tasks.
     pub callbacks: Vec<CallbackView>,
     /// The number of the last task that depends on all. Its result is that of the batch.

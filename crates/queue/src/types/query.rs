@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Index, Millis, ScheduleTime};
 
 use crate::types::admission::{ShardUsage, Storage};
-use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located, RoomLimit};
+use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchRow, Hold, IdlePage, Located, RoomLimit};
 use crate::types::bulk::Operation;
 use crate::types::callbacks::{CallbackPage, CallbacksOf};
 use crate::types::history::Terms;
@@ -178,6 +178,8 @@ pub enum Query {
         /// The queues. If empty, all queues of the tenant.
         commands: Vec<Arc<str>>,
     },
+    /// Returns where the tasks of a batch's descendants wait for room.
+    HeldBelow(BatchId),
     /// Returns the limit that leaves no room for a task in a queue.
     ReachedLimit {
         /// The tenant.
@@ -298,6 +300,8 @@ pub enum Answer {
     HeldTask(Option<Arc<[u8]>>),
     /// A number of held tasks.
     HeldCount(u64),
+    /// The queues in which tasks wait for room.
+    Holds(Vec<Hold>),
     /// The limit that a queue or its tenant has reached.
     ReachedLimit(Option<RoomLimit>),
     /// Whether a batch knows a request.

@@ -235,8 +235,8 @@ fn a_later_attempt_extends_its_child_batch() {
     assert!(matches!(shard.batch(&whole(11)), Some(Found::Dormant(_))));
     assert_eq!(add(&mut shard, child_batch(&parent, 2, 2)), Outcome::Added(Addition::Dormant(id(11))));
     with_record(&mut shard, 11, false);
-    for _ in 0..2 {
-        assert_eq!(add(&mut shard, child_batch(&parent, 2, 2)), done(11));
+    for outcome in [done(11), Outcome::Added(Addition::Repeated(id(11)))] {
+        assert_eq!(add(&mut shard, child_batch(&parent, 2, 2)), outcome);
     }
     assert_eq!((states(&shard, 1), states(&shard, 11)), (vec![RUNS, RUNS], vec![None, DONE, RUNS]));
     (0..2).for_each(|_| drop(complete(&mut shard, "1")));

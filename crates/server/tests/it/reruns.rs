@@ -17,6 +17,12 @@ async fn complete(client: &Client, task: &Value) {
     report(client, task, "result", json!({"status": "COMPLETED", "result": {}})).await.expect(200);
 }
 
+/// Returns whether a response has a warning that SDKs log, with these words.
+fn has_warning(response: &Value, words: &str) -> bool {
+    let first = &response["warnings"][0];
+    first["field"] == "tasks" && text(first, "detail").contains(words)
+}
+
 /// A task whose queue has its name.
 fn step(name: &str, depends_on: &[&str]) -> Value {
     with(task(name), &json!({"name": name, "dependsOn": depends_on}))
@@ -39,8 +45,12 @@ async fn a_retry_adds_only_its_new_children() {
             json!({"tasks": vec![task("equal"); 20]}),
         ];
         bodies.extend((count == 21).then(|| json!({"tasks": [task("equal")]})));
-        for body in bodies.iter().chain(&bodies) {
+        for body in &bodies {
             assert_eq!(report(&client, &root, "children", body.clone()).await.expect(200).get("warnings"), None);
+        }
+        for body in &bodies {
+            let repeated = report(&client, &root, "children", body.clone()).await.expect(200);
+            assert_eq!(has_warning(&repeated, "already sent"), body.get("batchKey").is_none(), "{body}");
         }
         let own = json!({"tasks": [{"command": "own", "payload": count, "key": "k"}]});
         assert_eq!(report(&client, &root, "children", own).await.expect(200)["warnings"].is_array(), count == 21);
@@ -221,17 +231,51 @@ async fn another_run_keeps_an_edited_payload() {
     server.stop().await;
 }
 
-/// Goal: a retry whose child batch lacks a task gets a warning, whichever task that is.
+/// Goal: a retry that replaces a child gets a warning, because both count: in its own batch and in a child batch, with
+/// or without a key.
 #[tokio::test]
-async fn a_child_batch_that_may_be_doubled_has_a_warning() {
+async fn a_child_that_may_be_doubled_has_a_warning() {
     let server = Running::open().await;
     let client = server.client();
-    client.post("/batches", json!({"tasks": [task("root")]})).await.expect(201);
-    for (tasks, warns) in [(vec![task("a"), task("b")], false), (vec![task("b")], true)] {
-        let root = claim(&client, "root").await;
-        let added = report(&client, &root, "children", json!({"batch": {"tasks": tasks}})).await.expect(200);
-        assert_eq!(added["warnings"][0]["field"] == "batchKey", warns);
-        report(&client, &root, "abandon", json!({})).await.expect(200);
+    let forms: [(fn(Value) -> Value, &str); 3] = [
+        (|tasks| json!({"tasks": tasks}), "not sent so far"),
+        (|tasks| json!({"batch": {"tasks": tasks}}), "send a batchKey"),
+        (|tasks| json!({"batchKey": "k", "batch": {"tasks": tasks}}), "not sent so far"),
+    ];
+    for (body, words) in forms {
+        client.post("/batches", json!({"tasks": [with(task("root"), &json!({"maxAttempts": 9}))]})).await.expect(201);
+        for (payloads, warns) in [([1, 2], false), ([2, 3], true)] {
+            let root = claim(&client, "root").await;
+            let tasks = json!(payloads.map(|payload| json!({"command": "row", "payload": payload})));
+            let added = report(&client, &root, "children", body(tasks)).await.expect(200);
+            assert_eq!(has_warning(&added, words), warns, "{added}");
+            if warns {
+                complete(&client, &root).await;
+            } else {
+                report(&client, &root, "abandon", json!({})).await.expect(200);
+            }
+        }
+    }
+    server.stop().await;
+}
+
+/// Goal: a batch names the queues that hold up its descendants, until their tasks have room.
+#[tokio::test]
+async fn a_batch_shows_the_holds_of_its_descendants() {
+    let server = Running::open().await;
+    let client = server.client();
+    client.send("PATCH", "/v1/codeq/admin/topics/slow", Some(br#"{"limits": {"maxPending": 1}}"#)).await.expect(201);
+    let batch = client.post("/batches", json!({"tasks": [task("root")]})).await.expect(201);
+    for (parent, tasks) in [("root", ["middle", "slow", "slow"]), ("middle", ["slow"; 3])] {
+        let parent = claim(&client, parent).await;
+        report(&client, &parent, "children", json!({"batch": {"tasks": tasks.map(task)}})).await.expect(200);
+        complete(&client, &parent).await;
+    }
+    for tasks in (0..=4).rev() {
+        let held =
+            if tasks > 0 { json!([{"command": "slow", "limit": "maxPending", "tasks": tasks}]) } else { Value::Null };
+        until("the batch shows its holds", || show(&client, &batch, ""), |shown| shown["heldBy"] == held).await;
+        work(&client, "slow", &json!({})).await;
     }
     server.stop().await;
 }

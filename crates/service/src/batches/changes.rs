@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::v1::resources::Batch;
 use api::{ApiResult, Code, Problem};
 use base::{Index, Millis, Position, ShardId};
 use cluster::{Freshness, Unavailable};
@@ -13,11 +14,11 @@ use queue::outbox::Mark;
 use queue::version::{ALWAYS, V0_4, V0_5, Version};
 use queue::{Rejection, TaskId};
 
+use crate::batches::resources::batch_to_api;
 use crate::batches::stored::{TRIES_MAX, find, not_found, page, summary_of, wake};
 use crate::error::unavailable;
 use crate::reading::after_write;
 use crate::shards::{Applied, Shards};
-use crate::warnings::Warnings;
 use crate::writing::refusal;
 use crate::{operations, queries};
 
@@ -25,11 +26,22 @@ use crate::{operations, queries};
 const VERSION_TRIES_MAX: usize = 40;
 const VERSION_INTERVAL: Duration = Duration::from_millis(50);
 
-const DISCARDED: &str = "an earlier request of this task has used a key for other content, or for a child batch that \
-                         can no longer change; the new content was not added";
+/// A batch that has received a request, and for the request of a task how it relates to the earlier ones.
+pub(super) struct Added {
+    pub(super) position: Position,
+    pub(super) batch: BatchView,
+    pub(super) addition: Option<Addition>,
+}
 
-const UNMATCHED: &str = "this child batch is new, and one of an earlier attempt still counts; if they are meant to be \
-                         the same, their tasks run twice: send a batchKey in each attempt";
+impl Added {
+    fn new((position, batch): (Position, BatchView), addition: Option<Addition>) -> Added {
+        Added { position, batch, addition }
+    }
+
+    pub(super) fn into_response(self) -> (Position, Batch) {
+        (self.position, batch_to_api(&self.batch))
+    }
+}
 
 /// A change of one batch.
 pub(super) struct Change<'a> {
@@ -40,12 +52,7 @@ pub(super) struct Change<'a> {
 
 impl Change<'_> {
     /// Creates the batch, or adds tasks to it. `rules` is the result of [`Change::adopt`].
-    pub(super) async fn add(
-        &self,
-        mut request: AddTasks<'_>,
-        mut rules: Version,
-        warnings: &Warnings,
-    ) -> ApiResult<(Position, BatchView)> {
+    pub(super) async fn add(&self, mut request: AddTasks<'_>, mut rules: Version) -> ApiResult<Added> {
         if rules < V0_5 && request.recognition.take().is_some() {
             request.body = [0; 16];
         }
@@ -63,19 +70,12 @@ impl Change<'_> {
             }
             let applied = self.shards.submit(self.home(), &operations::add_to_batch(request.clone())).await?;
             match applied {
-                (position, Ok(None)) => return self.delivered(position, false).await,
-                (position, Ok(Some(Addition::Done { id, has_discarded }))) => {
-                    let (position, batch) = Change { id, ..*self }.delivered(position, false).await?;
-                    if has_discarded && batch.is_cancelled {
-                        warnings.add("tasks", "the batch for these tasks is cancelled; the new ones were not added");
-                    } else if has_discarded {
-                        warnings.add("key", DISCARDED);
-                    }
-                    return Ok((position, batch));
-                }
-                (position, Ok(Some(Addition::Unmatched(id)))) => {
-                    warnings.add("batchKey", UNMATCHED);
-                    return Change { id, ..*self }.delivered(position, false).await;
+                (position, Ok(None)) => return Ok(Added::new(self.delivered(position, false).await?, None)),
+                (
+                    position,
+                    Ok(how @ Some(Addition::Done { id, .. } | Addition::Unmatched(id) | Addition::Repeated(id))),
+                ) => {
+                    return Ok(Added::new(Change { id, ..*self }.delivered(position, false).await?, how));
                 }
                 (position, Ok(Some(Addition::Dormant(id)))) => wake(self.shards, id, self.at_least(position)).await?,
                 (_, Err(Rejection::RecordChanged)) => {}
@@ -209,12 +209,7 @@ impl Change<'_> {
     }
 
     /// Answers a request to a batch that the state machine does not know.
-    async fn repeat(
-        &self,
-        position: Position,
-        found: &Found,
-        request: &AddTasks<'_>,
-    ) -> ApiResult<(Position, BatchView)> {
+    async fn repeat(&self, position: Position, found: &Found, request: &AddTasks<'_>) -> ApiResult<Added> {
         let Found::Closed(stored) = found else { return Err(not_found()) };
         let mut outcome = stored.check_repeat(request);
         let mut pages = stored.pages(0);
@@ -224,7 +219,7 @@ impl Change<'_> {
             outcome = is_known.and_then(|is_known| if is_known { Ok(()) } else { outcome });
         }
         outcome.map_err(|rejection| refusal(&rejection))?;
-        Ok((position, found.view(&summary_of(self.id))))
+        Ok(Added { position, batch: found.view(&summary_of(self.id)), addition: None })
     }
 
     /// Waits until the change at `position` has reached the queues, and returns the batch.

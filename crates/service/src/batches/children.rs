@@ -8,13 +8,13 @@ use api::{ApiResult, Code, Problem};
 use base::Position;
 use cluster::Freshness;
 use data_encoding::HEXLOWER;
-use queue::batches::{AddTasks, Parent, Recognition, batch_id, home_of, new_id};
+use queue::batches::{AddTasks, Addition, Parent, Recognition, batch_id, home_of, new_id};
 use queue::history::{HistoryKind, entries};
 use queue::version::V0_5;
 use queue::{TaskView, idempotency};
 use serde_json::value::RawValue;
 
-use crate::batches::changes::Change;
+use crate::batches::changes::{Added, Change};
 use crate::batches::identities::{Children, check_key, shortened};
 use crate::batches::members::{check_count, parse_batch, parse_tasks, parsed_bytes};
 use crate::batches::service::{Batches, digest};
@@ -27,6 +27,18 @@ use crate::queries;
 
 const MAY_DOUBLE: &str = "this task has started before the upgrade to version 0.5, and no earlier attempt has sent \
                           this request; children that it has added before the upgrade are added again";
+
+const DISCARDED: &str = "an earlier request of this task has used a key for other content, or for a child batch that \
+                         can no longer change; the new content was not added";
+
+const REPEATED: &str = "this attempt has already sent the same children, so nothing was added; to add equal ones on \
+                        purpose, send them in one request, or give each its own key";
+
+const UNMATCHED_TASKS: &str = "an earlier attempt has added tasks that this one has not sent so far, and they still \
+                               count; if the new tasks replace them, both run: give each task a key";
+
+const UNMATCHED_BATCH: &str = "this child batch is new, and one of an earlier attempt still counts; if they are meant \
+                               to be the same, their tasks run twice: send a batchKey in each attempt";
 
 impl Batches {
     /// Adds the children of `task`, whose lease the caller holds. Returns the batch that has received the tasks.
@@ -86,15 +98,19 @@ impl Batches {
         if self.may_double(task, &request).await? {
             caller.warnings.add("tasks", MAY_DOUBLE);
         }
-        let Some(child) = child else {
-            let members = parse_tasks(caller, &children.tasks())?;
-            return self.add_members(caller, request, &members, trace).await;
+        let added = if let Some(child) = child {
+            let child = BatchBody { tasks: Some(children.tasks()), ..child };
+            let (members, description) = parse_batch(caller, &child).map_err(locate)?;
+            let id = new_id(home_of(&parent.batch), request.key);
+            let request = AddTasks { id, is_new: true, is_sealed: true, description, ..request };
+            self.add_members(caller, request, &members, trace).await?
+        } else {
+            self.add_members(caller, request, &parse_tasks(caller, &children.tasks())?, trace).await?
         };
-        let child = BatchBody { tasks: Some(children.tasks()), ..child };
-        let (members, description) = parse_batch(caller, &child).map_err(locate)?;
-        let id = new_id(home_of(&parent.batch), request.key);
-        let request = AddTasks { id, is_new: true, is_sealed: true, description, ..request };
-        self.add_members(caller, request, &members, trace).await
+        if let Some((field, detail)) = warning(&added, task, body, &children) {
+            caller.warnings.add(field, detail);
+        }
+        Ok(added.into_response())
     }
 
     /// Returns whether an earlier attempt may have added some of the children under the rules of version 0.4. These
@@ -113,6 +129,29 @@ impl Batches {
         let search = Search { tenant: &task.tenant, id: task.id, question, freshness: Freshness::STALE, wait: None };
         let (_, Some(task)) = lookup::without_payload(&self.shards, &search).await? else { return Ok(false) };
         Ok(entries(&task).unwrap_or_default().iter().any(|entry| entry.what == HistoryKind::Redriven))
+    }
+}
+
+/// Says how the children of a task may differ from what it has meant to add. SDKs log these two fields.
+fn warning(
+    added: &Added,
+    task: &TaskView,
+    body: &ChildrenBody<'_>,
+    children: &Children<'_>,
+) -> Option<(&'static str, &'static str)> {
+    match added.addition? {
+        Addition::Done { has_discarded: true, .. } if added.batch.is_cancelled => {
+            Some(("tasks", "the batch for these tasks is cancelled; the new ones were not added"))
+        }
+        Addition::Done { has_discarded: true, .. } => Some(("key", DISCARDED)),
+        // A key asks for this effect.
+        Addition::Repeated(_) if children.keyless.is_empty() => None,
+        Addition::Repeated(_) => Some(("tasks", REPEATED)),
+        // An attempt that continues from saved state does not send the earlier children again.
+        Addition::Unmatched(_) if task.options.as_ref().is_some_and(|options| !options.saved.is_empty()) => None,
+        Addition::Unmatched(_) if body.batch.is_some() && body.batch_key.is_none() => Some(("tasks", UNMATCHED_BATCH)),
+        Addition::Unmatched(_) => Some(("tasks", UNMATCHED_TASKS)),
+        Addition::Done { .. } | Addition::Dormant(_) => None,
     }
 }
 

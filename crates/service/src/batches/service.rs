@@ -14,7 +14,7 @@ use queue::op::ReadyAt;
 use queue::version::V0_5;
 
 use crate::batch_queues::BatchQueues;
-use crate::batches::changes::Change;
+use crate::batches::changes::{Added, Change};
 use crate::batches::members::{Admission, Member, parse_batch, parse_tasks, parsed_bytes};
 use crate::batches::resources::batch_to_api;
 use crate::batches::stored::not_found;
@@ -85,7 +85,7 @@ impl Batches {
         let home = ShardId(u16::from_be_bytes([request.key[0], request.key[1]]) % self.shards.count());
         let (id, is_sealed) = (new_id(home, request.key), !body.open.unwrap_or(false));
         let request = AddTasks { id, is_new: true, is_sealed, description, ..request };
-        self.add_members(caller, request, &members, &submission.trace).await
+        self.add_members(caller, request, &members, &submission.trace).await.map(Added::into_response)
     }
 
     /// Adds tasks to an open batch, or seals it.
@@ -101,7 +101,7 @@ impl Batches {
         let tasks = body.tasks.as_deref().unwrap_or_default();
         let _room = self.rooms.batches.reserve(parsed_bytes(tasks)).await?;
         let members = parse_tasks(caller, tasks)?;
-        self.add_members(caller, request, &members, &submission.trace).await
+        self.add_members(caller, request, &members, &submission.trace).await.map(Added::into_response)
     }
 
     /// Checks tasks, and submits `request` with them and with the caller's tenant.
@@ -111,7 +111,7 @@ impl Batches {
         request: AddTasks<'_>,
         members: &[Member<'_>],
         trace: &TraceContext,
-    ) -> ApiResult<(Position, Batch)> {
+    ) -> ApiResult<Added> {
         let parts = members.iter().map(|member| member.check(&self.creator, caller, trace));
         let parts = parts.collect::<ApiResult<Vec<_>>>()?;
         self.shards.check_running()?;
@@ -133,9 +133,7 @@ impl Batches {
                 self.creator.webhooks().prepare(part.shard).await;
             }
         }
-        let (position, batch) =
-            change.add(AddTasks { tenant, tasks: parts, ..request }, rules, caller.warnings).await?;
-        Ok((position, batch_to_api(&batch)))
+        change.add(AddTasks { tenant, tasks: parts, ..request }, rules).await
     }
 
     /// Cancels a batch with its tasks.

@@ -57,7 +57,7 @@ impl Translate<judged::Answer> for Outcome {
             Outcome::Added(Addition::Done { id, has_discarded }) => {
                 judged::Answer::Added { id: id.translate(names), has_discarded: *has_discarded }
             }
-            Outcome::Added(Addition::Unmatched(id)) => {
+            Outcome::Added(Addition::Unmatched(id) | Addition::Repeated(id)) => {
                 judged::Answer::Added { id: id.translate(names), has_discarded: false }
             }
             Outcome::Added(Addition::Dormant(id)) => judged::Answer::ChildDormant(id.translate(names)),

@@ -38,7 +38,7 @@ pub struct Batch<Name: Default = &'static str> {
     /// All its callback tasks. Absent if the batch has not changed since version 0.4.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub callbacks: Vec<BatchCallbackState<Name>>,
-    /// The first 100 queues in which its own tasks wait for room.
+    /// The first 100 queues in which its tasks, or those of its child batches, wait for room.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub held_by: Vec<BatchHold<Name>>,
     /// The number of its last task with `dependsOnAll`, whose result is that of the batch.

@@ -135,6 +135,11 @@ impl Batch {
         self.known.free(adder, None, asker).next().is_some()
     }
 
+    /// See [`Known::has_unclaimed_sibling`].
+    pub(super) fn has_unclaimed_sibling(&self, part: &Part) -> bool {
+        self.known.has_unclaimed_sibling(part)
+    }
+
     /// Records who has asked for a part, and with which content.
     pub(super) fn set_recognised(&mut self, number: u32, recognised: Recognised) {
         self.known.remove_claim(number, &self.parts[number as usize]);

@@ -38,6 +38,13 @@ fn anchors(recognition: &Recognition) -> (Vec<[u8; 16]>, u64) {
     }
 }
 
+impl Addition {
+    /// Discarded content is certain, so it takes precedence over a suspicion.
+    fn of(id: BatchId, has_discarded: bool, may_double: bool) -> Addition {
+        if may_double && !has_discarded { Addition::Unmatched(id) } else { Addition::Done { id, has_discarded } }
+    }
+}
+
 impl Batch {
     fn candidate(&self, key: &[u8; 16]) -> Option<Candidate> {
         let (number, recognised) = self.recognise(key)?;
@@ -47,6 +54,24 @@ impl Batch {
     /// Returns for each task that the batch has already whether its content is the same.
     fn compare(&self, tasks: &[Identity]) -> impl Iterator<Item = bool> {
         tasks.iter().filter_map(|task| Some(self.recognise(&task.key)?.1.identity == *task))
+    }
+
+    /// Returns whether this attempt has already asked for all children in a request.
+    fn has_asked(&self, request: &AddTasks<'_>) -> bool {
+        let Some(recognition) = request.recognition.as_deref() else { return false };
+        let is_own = |known: &Recognised| known.asker.attempt == recognition.attempt;
+        if let Some(ChildMatch::Content { .. }) = recognition.batch {
+            return self.equal_batch(recognition).is_some_and(|child| is_own(&child.recognised));
+        }
+        let known = |number: Option<u32>| self.part(number?).tracking.recognised.as_deref();
+        let has_tasks = !request.is_new && !recognition.tasks.is_empty();
+        has_tasks && self.find_children(request).into_iter().all(|number| known(number).is_some_and(is_own))
+    }
+
+    /// Returns the child batch that has the same content as that of a request.
+    fn equal_batch(&self, recognition: &Recognition) -> Option<Candidate> {
+        let (keys, content) = anchors(recognition);
+        keys.iter().filter_map(|key| self.candidate(key)).find(|child| child.recognised.identity.content == content)
     }
 
     /// Records that an attempt has asked for a child batch with this content.
@@ -79,6 +104,14 @@ impl BatchUpdate<'_> {
     /// Adds the tasks of a running task to its batch, or to a child batch.
     pub(super) fn add_children(&mut self, request: &AddTasks<'_>, parent: Parent) -> Result<Addition, Rejection> {
         let row = self.batches.find(request.tenant, &parent.batch)?.ok_or(Rejection::NoBatch)?;
+        let has_asked = self.batches.resident.get(row).has_asked(request);
+        Ok(match self.add_missing(request, parent, row)? {
+            Addition::Done { id, has_discarded: false } if has_asked => Addition::Repeated(id),
+            addition => addition,
+        })
+    }
+
+    fn add_missing(&mut self, request: &AddTasks<'_>, parent: Parent, row: u64) -> Result<Addition, Rejection> {
         if let Some(repeat) = self.find_repeat(request, row)? {
             return Ok(repeat);
         }
@@ -99,6 +132,7 @@ impl BatchUpdate<'_> {
             };
         }
         let has_discarded = recognition.is_some_and(|known| batch.compare(&known.tasks).any(|is_same| !is_same));
+        let mut may_double = false;
         // An outdated task must be able to end, but its children would be superseded at once.
         if !batch.is_discarded(adder) {
             let parts = batch.parts_of(request, scope)?;
@@ -106,10 +140,11 @@ impl BatchUpdate<'_> {
             self.change_batch(row, |batch, rules| {
                 batch.note_adder(parent.number, recognition);
                 batch.claim_tasks(request);
+                may_double = parts.iter().any(|part| batch.has_unclaimed_sibling(part));
                 batch.add(request, parts, rules);
             });
         }
-        Ok(Addition::Done { id: request.id, has_discarded })
+        Ok(Addition::of(request.id, has_discarded, may_double))
     }
 
     /// Answers a request that has taken effect as a whole.
@@ -118,11 +153,10 @@ impl BatchUpdate<'_> {
         let Some(recognition) = request.recognition.as_deref() else {
             return Ok(batch.knows(request)?.then_some(Addition::Done { id: request.id, has_discarded: false }));
         };
-        let (keys, content) = anchors(recognition);
-        let is_equal = |child: &Candidate| child.recognised.identity.content == content;
-        let equal = keys.iter().filter_map(|key| batch.candidate(key)).find(is_equal);
-        if let (Some(child), Some(ChildMatch::Content { .. })) = (equal, recognition.batch) {
-            self.change_batch(row, |batch, _| batch.claim(child, content, Asker::of(request)));
+        if let (Some(child), Some(ChildMatch::Content { whole, .. })) =
+            (batch.equal_batch(recognition), recognition.batch)
+        {
+            self.change_batch(row, |batch, _| batch.claim(child, whole.content, Asker::of(request)));
             return Ok(Some(Addition::Done { id: child.id, has_discarded: false }));
         }
         let Some(body) = batch.request(&request.key) else { return Ok(None) };
@@ -163,6 +197,8 @@ impl BatchUpdate<'_> {
         };
         let kept = if has_key { child.recognised.identity.content } else { content };
         let has_discarded = kept != content || resident.get(row).compare(&recognition.tasks).any(|is_same| !is_same);
+        let omits_tasks = resident.get(row).compare(&recognition.tasks).count() < resident.get(row).sums().given;
+        let may_double = omits_tasks && child.recognised.asker.attempt != recognition.attempt;
         let parts = resident.get(row).parts_of(request, None)?;
         if !parts.is_empty() {
             self.batches.check_limits(request.tenant, Some(row), &parts)?;
@@ -177,7 +213,7 @@ impl BatchUpdate<'_> {
                 batch.add(&AddTasks { key: request.key, body: request.body, ..AddTasks::default() }, parts, rules);
             });
         }
-        Ok(Some(Addition::Done { id: child.id, has_discarded }))
+        Ok(Some(Addition::of(child.id, has_discarded, may_double)))
     }
 
     fn add_child_batch(
@@ -223,7 +259,6 @@ impl BatchUpdate<'_> {
             }
         });
         self.change_batch(row, |child, rules| child.add(request, parts, rules));
-        let id = request.id;
-        Ok(if may_double { Addition::Unmatched(id) } else { Addition::Done { id, has_discarded: false } })
+        Ok(Addition::of(request.id, false, may_double))
     }
 }

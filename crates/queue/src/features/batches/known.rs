@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::checksum::crc32c;
+
 use crate::features::batches::part::{Asker, Part};
 use crate::types::batches::{AddTasks, PartRun};
 
@@ -18,6 +20,12 @@ pub(super) struct Known {
     /// The first part whose identity has each key.
     keys: BTreeMap<[u8; 16], u32>,
     claims: BTreeSet<Claim>,
+    /// The number of claims on tasks, by run, digest of the queue's name, and attempt.
+    by_queue: BTreeMap<(PartRun, u32, u64), u32>,
+}
+
+fn queue_digest(part: &Part) -> u32 {
+    crc32c(0, part.command().as_bytes())
 }
 
 fn claim_of(number: u32, part: &Part) -> Option<Claim> {
@@ -30,13 +38,28 @@ impl Known {
         if let Some(known) = &part.tracking.recognised {
             self.keys.entry(known.identity.key).or_insert(number);
         }
-        self.claims.extend(claim_of(number, part));
+        let Some(claim @ (adder, content, asker, _)) = claim_of(number, part) else { return };
+        self.claims.insert(claim);
+        if content.is_some() {
+            *self.by_queue.entry((adder, queue_digest(part), asker.attempt)).or_default() += 1;
+        }
     }
 
     pub(super) fn remove_claim(&mut self, number: u32, part: &Part) {
-        if let Some(claim) = claim_of(number, part) {
-            self.claims.remove(&claim);
+        let Some(claim @ (adder, content, asker, _)) = claim_of(number, part) else { return };
+        self.claims.remove(&claim);
+        if content.is_some() {
+            let key = (adder, queue_digest(part), asker.attempt);
+            let rest = self.by_queue.remove(&key).filter(|count| *count > 1);
+            self.by_queue.extend(rest.map(|count| (key, count - 1)));
         }
+    }
+
+    /// Returns whether the queue of a new task has a sibling for which only other attempts have asked.
+    pub(super) fn has_unclaimed_sibling(&self, part: &Part) -> bool {
+        let Some((adder, _, asker, _)) = claim_of(0, part) else { return false };
+        let queue = queue_digest(part);
+        self.by_queue.range((adder, queue, 0)..=(adder, queue, u64::MAX)).any(|((.., by), _)| *by != asker.attempt)
     }
 
     pub(super) fn with_key(&self, key: &[u8; 16]) -> Option<u32> {

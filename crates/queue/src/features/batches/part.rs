@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base::{ScheduleTime, ShardId};
 
+use crate::format::create::plain_creation;
 use crate::types::batch_children::Identity;
 use crate::types::batches::{AddTasks, BatchId, Counts, IfFailed, PartRun, RoomLimit, Standing, When};
 use crate::types::id::TaskId;
@@ -175,6 +176,12 @@ impl Part {
     /// Returns its creation, if the batch has it.
     pub(super) fn definition(&self) -> Option<&Arc<[u8]>> {
         if let Stage::Waiting(task) = &self.stage { Some(task) } else { self.tracking.definition.as_ref() }
+    }
+
+    /// Returns its queue. Empty for a child batch, and for a task that has started under version 0.4.
+    pub(super) fn command(&self) -> &str {
+        let creation = self.definition().and_then(|task| plain_creation(task).ok());
+        creation.map_or(&self.tracking.command, |creation| creation.command)
     }
 
     /// Returns its queue and the limit, if it waits for room.

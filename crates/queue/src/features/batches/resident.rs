@@ -15,7 +15,8 @@ use crate::features::batches::part::Part;
 use crate::features::batches::record::put_summary;
 use crate::features::batches::usage::Usage;
 use crate::format::tables::{BATCH_TASKS, BATCHES};
-use crate::types::batches::BatchId;
+use crate::types::batch_limits::HOLDS_SHOWN_MAX;
+use crate::types::batches::{BatchId, Hold, RoomLimit};
 
 /// Bits of a row's key that contain the number of a task in its batch. The others contain the row of the batch.
 const NUMBER_BITS: u32 = 14;
@@ -49,6 +50,8 @@ pub(super) struct Resident {
     behind: BTreeSet<(ScheduleTime, BatchId)>,
     /// Batches that have not ended, by the time of their creation.
     not_ended: BTreeSet<(ScheduleTime, u64)>,
+    /// By batch, the tasks of its descendants that wait for room.
+    held_below: BTreeMap<BatchId, BTreeMap<(Arc<str>, RoomLimit), u64>>,
     /// Closed batches of which the checkpoint does not have all pages yet, by row. They are in no index.
     closed: BTreeMap<u64, Batch>,
     usage: Usage,
@@ -94,6 +97,12 @@ impl Resident {
     /// Returns the creation times of the batches that have not ended, ascending.
     pub(super) fn not_ended(&self) -> impl ExactSizeIterator<Item = ScheduleTime> {
         self.not_ended.iter().map(|(created_at, _)| *created_at)
+    }
+
+    /// Returns the first queues in which tasks of a batch's descendants wait for room.
+    pub(super) fn held_below(&self, id: &BatchId) -> Vec<Hold> {
+        let holds = self.held_below.get(id).into_iter().flatten().take(HOLDS_SHOWN_MAX);
+        holds.map(|((command, limit), tasks)| (command.clone(), *limit, *tasks)).collect()
     }
 
     /// Returns the closed batches that still have parts in memory, with their rows.
@@ -196,6 +205,11 @@ impl Resident {
         if !batch.state().has_ended() {
             self.not_ended.insert((header.created_at, row));
         }
+        for ancestor in &header.details.ancestors {
+            for (hold, tasks) in batch.holds().iter().take(HOLDS_SHOWN_MAX) {
+                *self.held_below.entry(*ancestor).or_default().entry(hold.clone()).or_default() += tasks;
+            }
+        }
     }
 
     /// Removes a batch from the indexes. Called before each change.
@@ -212,6 +226,14 @@ impl Resident {
         self.idle.remove(&(header.updated_at, row));
         self.behind.remove(&(header.updated_at, header.id));
         self.not_ended.remove(&(header.created_at, row));
+        for ancestor in header.details.ancestors.iter().filter(|_| !batch.holds().is_empty()) {
+            let mut sums = self.held_below.remove(ancestor).expect("the batch is listed");
+            for (hold, tasks) in batch.holds().iter().take(HOLDS_SHOWN_MAX) {
+                let rest = sums.remove(hold).expect("the batch is listed") - tasks;
+                sums.extend((rest > 0).then(|| (hold.clone(), rest)));
+            }
+            self.held_below.extend((!sums.is_empty()).then_some((*ancestor, sums)));
+        }
     }
 
     /// Writes the changed rows.

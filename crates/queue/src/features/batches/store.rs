@@ -24,7 +24,7 @@ use crate::format::tables::{BATCH_REPORTS, DORMANT_BATCHES};
 use crate::state::ids::TaskIds;
 use crate::task::context::Context;
 use crate::types::batch_limits::{BatchLimit, BatchLimits};
-use crate::types::batches::{AddTasks, BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located, Report};
+use crate::types::batches::{AddTasks, BatchDuties, BatchId, BatchOf, BatchRow, Hold, IdlePage, Located, Report};
 use crate::types::rejection::Rejection;
 use crate::types::task_state::State;
 
@@ -248,6 +248,11 @@ impl Batches {
             },
         };
         (located, None)
+    }
+
+    /// See [`Resident::held_below`].
+    pub(crate) fn held_below(&self, id: &BatchId) -> Vec<Hold> {
+        self.resident.held_below(id)
     }
 
     /// Returns whether a batch in memory has received tasks from the request with this key.

@@ -1,10 +1,7 @@
 //! A batch as clients see it.
 
-use std::sync::Arc;
-
 use crate::features::batches::batch::Batch;
 use crate::features::batches::part::Part;
-use crate::format::create::plain_creation;
 use crate::types::batch_limits::HOLDS_SHOWN_MAX;
 use crate::types::batches::{BatchOf, BatchProgress, BatchView, CallbackView, Counts, PartView, Standing};
 
@@ -38,7 +35,7 @@ impl Batch {
         let callback = |&number: &u32| {
             let part = self.part(number);
             let (run, state) = (part.tracking.run, part.ending());
-            Some(CallbackView { when: part.when?, number, run, command: command_of(part), state })
+            Some(CallbackView { when: part.when?, number, run, command: part.command().into(), state })
         };
         let holds = self.holds().iter().take(HOLDS_SHOWN_MAX);
         let counts = |number: &u32| self.part(*number).tracking.standing != Standing::Superseded;
@@ -62,11 +59,6 @@ impl Batch {
     }
 }
 
-fn command_of(part: &Part) -> Arc<str> {
-    let creation = part.definition().and_then(|task| plain_creation(task).ok());
-    creation.map_or_else(|| part.tracking.command.clone(), |creation| creation.command.into())
-}
-
 /// Returns the tasks among `parts` that `of` selects. `first` is the number of the first part.
 pub(super) fn views(first: u32, parts: &[Part], of: &BatchOf) -> Vec<PartView> {
     let from = of.from.max(first);
@@ -82,7 +74,7 @@ pub(super) fn views(first: u32, parts: &[Part], of: &BatchOf) -> Vec<PartView> {
         child: part.child(),
         state: part.ending(),
         result: part.stored_result(),
-        command: command_of(part),
+        command: part.command().into(),
         shard: part.shard,
         parent: part.tracking.parent.map(|parent| parent.number),
         batch_added_by: None,
