@@ -64,8 +64,12 @@ class Queue:
     def finish(self, *results: AnyResult) -> None:
         with self.worker():
             for result in results:
-                backend_of("default").client.wait(result.id, LONGEST)
-                result.refresh()
+                wait_for(result)
+
+
+def wait_for(result: AnyResult) -> None:
+    backend_of("default").client.wait(result.id, LONGEST)
+    result.refresh()
 
 
 @pytest.fixture
@@ -305,9 +309,11 @@ def test_a_worker_has_its_own_token(servers: Run, names: tuple[str, str]) -> Non
         events: list[Event] = []
         backend_of("default").client.on_event(events.append)
         parent = queue.enqueue(tasks.enqueue_echo, "from a task")
-        queue.finish(parent)
-        child: AnyResult = tasks.echo.get_result(parent.return_value)
-        queue.finish(child)
+        # A worker that stopped between the two tasks could have to return the second.
+        with queue.worker():
+            wait_for(parent)
+            child: AnyResult = tasks.echo.get_result(parent.return_value)
+            wait_for(child)
     assert child.return_value == "from a task"
     assert [event.kind for event in events] == ["completed", "completed"]
 
