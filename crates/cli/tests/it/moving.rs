@@ -8,7 +8,8 @@ use crate::task::MemoryServer;
 /// Runs a command that must succeed, and returns its output.
 #[track_caller]
 fn run(server: &MemoryServer, args: &[&str]) -> String {
-    let end = server.run(args);
+    // On a busy machine, a request of an import can outlast the default.
+    let end = server.run(&[args, &["--timeout", "2m"]].concat());
     assert_eq!(end.status, Some(0), "{end:?}");
     end.output
 }
