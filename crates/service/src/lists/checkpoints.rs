@@ -124,11 +124,18 @@ pub(crate) async fn make_visible(shards: &Shards, reading: &Reading<'_>, filter:
         shards.node().show_recent(&selected, reading.wait()).await;
         return Ok(selected);
     }
+    let mut is_shown = true;
     for shard in &selected {
         // When this query returns, the node has applied the required state.
-        reading.read(*shard, queries::policy()).await?;
+        let (applied, _) = reading.read(*shard, queries::policy()).await?;
+        is_shown &= shards.node().has_shown(applied);
     }
-    if shards.node().show(reading.wait()).await { Ok(selected) } else { Err(unavailable(Unavailable::TooStale)) }
+    // Each request for newer rows is followed by a pause, which would slow every page of a long list.
+    if is_shown || shards.node().show(reading.wait()).await {
+        Ok(selected)
+    } else {
+        Err(unavailable(Unavailable::TooStale))
+    }
 }
 
 fn shards_with(shards: &Shards, filter: &Filter) -> Vec<ShardId> {

@@ -18,6 +18,7 @@ use api::v1::task::Id;
 use client::{AnyRequest, Client, path_segment};
 
 use crate::output;
+use crate::output::progress::Progress;
 use crate::tasks::call::CommandError;
 use crate::tasks::moving::disk_set::DiskSet;
 use crate::tasks::moving::file::{Line, Writer};
@@ -35,6 +36,7 @@ pub(super) struct QueueExport<'a> {
     /// The ids of the tasks so far.
     seen: DiskSet<'a>,
     written: u64,
+    progress: Progress,
     idempotency_keys: DiskSet<'a>,
     /// The ordering keys that a retry holds up, with its due time.
     held_until: BTreeMap<String, Time>,
@@ -56,6 +58,7 @@ impl<'a> QueueExport<'a> {
             force,
             seen: DiskSet::new(directory)?,
             written: 0,
+            progress: Progress::new(),
             idempotency_keys: DiskSet::new(directory)?,
             held_until: BTreeMap::new(),
         })
@@ -113,6 +116,7 @@ impl<'a> QueueExport<'a> {
                     self.write(source)?;
                 }
             }
+            self.progress.show(&format!("exporting {}: {} tasks", self.queue, self.written));
         }
         Ok(())
     }
