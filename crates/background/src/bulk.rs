@@ -9,9 +9,10 @@ use base::{Millis, Position, ShardId};
 use cluster::view::{BUILD, NodeView};
 use cluster::{Freshness, Readers, Time};
 use queue::TaskView;
+use queue::admission::Demand;
 use queue::bulk::steps::Ahead;
-use queue::bulk::{BulkId, BulkState, Operation};
-use queue::listing::{Listing, Place, Reached};
+use queue::bulk::{BulkId, BulkKind, BulkState, Operation};
+use queue::listing::{Listing, PAGE_BYTES_MAX, Place, Reached};
 use service::batches::bars::redrive_bars;
 use service::bulk::request::plan_of;
 use service::operations::{self, Proposal};
@@ -26,6 +27,9 @@ const AGAIN: Duration = Duration::from_millis(200);
 
 /// Maximum time for each wait until the readers show the state at the start of the operation.
 const SHOW_MAX: Millis = Millis(2_000);
+
+/// The tasks of a step take at most 1/`STEP_PART` of the memory budget: each thread on their way has a copy.
+const STEP_PART: u64 = 256;
 
 /// The local state of a running operation.
 struct BulkRun {
@@ -134,7 +138,15 @@ impl BulkSteps {
                 return true;
             }
         }
+        // Reading steps that are then refused would keep the memory full.
+        let returns_tasks = plan.kind == BulkKind::DeadRedrive && !plan.dry_run;
+        if returns_tasks && self.shards.admit(Demand::ReturnsTasks).is_err() {
+            run.due = Instant::now() + AGAIN;
+            return true;
+        }
         let (listing, pace) = run.ahead.search(&plan, operation, self.shards.count());
+        let share = self.shards.node().memory_budget().map_or(u64::MAX, |budget| budget / STEP_PART);
+        let listing = listing.with_bytes_max(share.min(PAGE_BYTES_MAX as u64) as usize);
         let Some((found, places, reached)) = self.find(shard, listing).await else { return false };
         let Some(run) = self.runs.get_mut(&key) else { return false };
         let Some(mut page) = run.ahead.page(operation, found, places, &reached) else { return true };

@@ -147,7 +147,10 @@ impl Shards {
     }
 
     /// Checks a demand for which there is no operation yet. [`Shards::submit`] checks that of each operation.
-    pub(crate) fn admit(&self, demand: Demand) -> ApiResult<()> {
+    ///
+    /// # Errors
+    /// There is no room.
+    pub fn admit(&self, demand: Demand) -> ApiResult<()> {
         self.admission.refusal(demand).map_or(Ok(()), |refusal| Err(self.admission.problem(refusal)))
     }
 
