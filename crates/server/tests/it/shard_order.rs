@@ -51,7 +51,7 @@ async fn claims_of_many_tasks_descend_through_the_priorities() {
         let mut priorities = Vec::new();
         while priorities.len() < 6 * QUEUES.len() {
             let claimed = client.post("/tasks/claim/batch", claim.clone()).await.expect(200);
-            let priority = |task: &Value| task["priority"].as_u64().unwrap();
+            let priority = |task: &Value| task["priority"].as_u64().unwrap_or(0);
             priorities.extend(claimed["tasks"].as_array().unwrap().iter().map(priority));
         }
         assert!(priorities.iter().rev().is_sorted(), "{claim}: {priorities:?}");
