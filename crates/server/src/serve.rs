@@ -41,7 +41,7 @@ use crate::unjoined;
 const SAVE_PART: u64 = 32;
 
 /// Tasks that could be only on disk may take 1/`RESIDENT_PART` of the memory budget, up to the maximum in bytes.
-const RESIDENT_PART: u64 = 16;
+const RESIDENT_PART: u64 = 32;
 const RESIDENT_BYTES_MAX: u64 = 64 << 20;
 
 /// A running server.

@@ -51,6 +51,8 @@ pub(crate) struct Paging {
     pub(crate) sweep: Option<Sweep>,
     /// The number of long sequences at the beginning of the last sweep.
     pub(crate) sequences: usize,
+    /// The number of sequences from which entries had taken tasks before that sweep.
+    pub(crate) draining: usize,
     /// The memory of the tasks that the last sweep had to keep even if they were saved, in bytes.
     pub(crate) kept_bytes: u64,
     /// Whether a save has ended since that sweep began, and how much was fetched since, in bytes.

@@ -139,6 +139,8 @@ impl TaskStore {
 
     pub(crate) fn conserve(&mut self, begins: bool) {
         self.is_conserving = begins;
+        // The limit of the tasks in memory has changed, and a server that refuses tasks may save nothing.
+        self.paging.has_saved = true;
     }
 
     pub(crate) fn is_conserving(&self) -> bool {

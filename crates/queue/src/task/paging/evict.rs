@@ -16,6 +16,9 @@ const USUAL_HEADS: usize = 16;
 /// Idle heads together take one part in this number of the limit, and so do the tasks that are fetched ahead.
 const HEADS_PART: u64 = 4;
 
+/// While its shard conserves, a replica keeps one part in this number of the tasks that it usually may.
+const CONSERVING_PART: u64 = 8;
+
 /// Each save reduces the allowance for kept tasks by one part in this number.
 const SAVES_PER_SWEEP: u64 = 1_024;
 
@@ -44,6 +47,12 @@ impl TaskStore {
         queues.map(|(_, queue)| Order::all().filter(|order| queue.waiting(*order) > shortest).count()).sum()
     }
 
+    /// Returns the number of sequences whose heads entries have asked for since the last sweep.
+    fn draining_sequences(&self) -> usize {
+        let queues = self.paging.queues.iter().filter_map(|queue| self.tasks.queues.get(*queue));
+        queues.flat_map(|queue| queue.windows.values()).filter(|window| window.target > 0).count()
+    }
+
     /// Returns an estimate of the memory of all tasks, without payloads, in bytes.
     fn resident_bytes(&self) -> u64 {
         let live = self.tasks.resident();
@@ -57,8 +66,8 @@ impl TaskStore {
 
     /// Returns whether the tasks that could be paged out exceed their limit.
     pub(in crate::task) fn is_crowded(&self) -> bool {
-        self.paging_head.is_some()
-            && self.resident_bytes().saturating_sub(self.paging.kept_bytes) > self.paging.bytes_max
+        let bytes_max = self.paging.bytes_max / if self.is_conserving { CONSERVING_PART } else { 1 };
+        self.paging_head.is_some() && self.resident_bytes().saturating_sub(self.paging.kept_bytes) > bytes_max
     }
 
     /// Lowers the allowance for the tasks that the last sweep had to keep: others may have replaced them since.
@@ -79,7 +88,7 @@ impl TaskStore {
         }
         let mut sweep = self.paging.sweep.take().unwrap_or_else(|| {
             (self.paging.has_saved, self.paging.fetched_bytes) = (false, 0);
-            self.paging.sequences = self.long_sequences();
+            (self.paging.sequences, self.paging.draining) = (self.long_sequences(), self.draining_sequences());
             Sweep::default()
         });
         if (0..SWEPT_PER_TURN).all(|_| self.sweep_live(&mut sweep) || self.sweep_ended(&mut sweep)) {
@@ -108,6 +117,8 @@ impl TaskStore {
                     self.evict(slot, sequence, position);
                 }
             }
+            // A later sweep must shorten a head that is long only for the next entry.
+            Some((sequence, _)) if self.paging.awaited.contains(&sequence) => {}
             _ => sweep.kept_bytes += weight(self.tasks.get(slot)),
         }
         true
@@ -134,7 +145,12 @@ impl TaskStore {
         }
         if sweep.trimmed.insert(sequence) || self.window_mut(sequence).head == 0 {
             let is_growing = self.paging.short.contains(&sequence);
+            let is_awaited = self.paging.awaited.contains(&sequence);
+            let share = self.share_of(sequence.queue, self.paging.draining);
             let window = self.window_mut(sequence);
+            if !is_awaited {
+                window.target = window.target.min(share);
+            }
             let target = if is_growing { window.target } else { std::mem::take(&mut window.target) };
             self.set_head(sequence, target.max(usual));
         }

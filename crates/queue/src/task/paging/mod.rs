@@ -24,4 +24,5 @@ pub(crate) mod fetch;
 pub(crate) mod load;
 pub(crate) mod prepare;
 pub(crate) mod start;
+mod turns;
 pub(crate) mod windows;

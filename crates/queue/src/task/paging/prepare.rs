@@ -6,6 +6,7 @@ use base::Stamps;
 
 use crate::state::paging::Scope;
 use crate::state::window::{Order, Sequence, position_of};
+use crate::task::paging::turns::Rounds;
 use crate::task::store::TaskStore;
 use crate::types::id::TaskKey;
 
@@ -18,6 +19,8 @@ pub(crate) struct Reach<'a> {
     pub(crate) tasks: Vec<(TaskKey, Scope)>,
     /// The number of tasks that claims ask for, by tenant and queue. `None`: any queue.
     pub(crate) claims: BTreeMap<(&'a str, Option<&'a str>), usize>,
+    /// Whether an operation can pause, limit or delete a queue.
+    pub(crate) closes_queues: bool,
 }
 
 impl TaskStore {
@@ -102,29 +105,48 @@ impl TaskStore {
                 *taken.entry(sequence).or_default() += 1;
             }
         }
+        let rounds = self.rounds(reach, leaving.len() + passed_over);
         for queue in self.claimed_queues(reach) {
             let entry = self.tasks.queue(queue);
             let asked = |command| reach.claims.get(&(&*entry.tenant, command)).copied().unwrap_or(0);
-            let mut claims = asked(None) + asked(Some(&*entry.command)) + passed_over;
+            let out_of_turn = asked(Some(&*entry.command)) + passed_over;
+            let turns = |order| rounds.get(&*entry.tenant).map_or(usize::MAX, |rounds| rounds.turns(entry, order));
+            let mut claims = asked(None) + out_of_turn;
             // Claims reach a priority only after they have taken all tasks of the higher ones.
             for (order, window) in entry.windows.range(..Order::Lease).rev().filter(|(_, window)| window.paged > 0) {
                 let taken = taken.entry(Sequence { queue, order: *order }).or_default();
                 let left = (window.head + window.paged as usize).saturating_sub(*taken);
-                *taken += claims;
+                *taken += claims.min(out_of_turn.saturating_add(turns(*order)));
                 claims = claims.saturating_sub(left);
             }
         }
         taken
     }
 
+    /// Returns the rounds of the tenants with claims of any queue. `leaving` further tasks can leave their lists.
+    fn rounds<'a>(&self, reach: &Reach<'a>, leaving: usize) -> BTreeMap<&'a str, Rounds> {
+        let of_tenant = |tenant: &'a str| {
+            let claims = reach.claims.range((tenant, None)..).take_while(|((owner, _), _)| *owner == tenant);
+            let tasks = leaving + claims.map(|(_, count)| count).sum::<usize>();
+            (tenant, Rounds::of(self.long_queues(tenant).map(|queue| self.tasks.queue(queue)), tasks))
+        };
+        let tenants = reach.claims.keys().filter(|(_, command)| command.is_none() && !reach.closes_queues);
+        tenants.map(|(tenant, _)| of_tenant(tenant)).collect()
+    }
+
+    /// Returns queues of a tenant, including all with a window.
+    fn long_queues(&self, tenant: &str) -> impl Iterator<Item = u32> {
+        let is_own = move |queue: &u32| self.tasks.queues.get(*queue).is_some_and(|queue| *queue.tenant == *tenant);
+        self.paging.queues.iter().copied().filter(is_own)
+    }
+
     /// Returns queues from which an entry can claim, including all such queues with a window.
     fn claimed_queues(&self, reach: &Reach<'_>) -> BTreeSet<u32> {
         let mut queues = BTreeSet::new();
         for (tenant, command) in reach.claims.keys() {
-            let is_own = |queue: &&u32| self.tasks.queues.get(**queue).is_some_and(|queue| *queue.tenant == **tenant);
             match command {
                 Some(command) => queues.extend(self.queue_id(tenant, command)),
-                None => queues.extend(self.paging.queues.iter().filter(is_own)),
+                None => queues.extend(self.long_queues(tenant)),
             }
         }
         queues
@@ -134,7 +156,7 @@ impl TaskStore {
     fn prepare_heads(&mut self, taken: &BTreeMap<Sequence, usize>) -> bool {
         let mut is_ready = true;
         for (sequence, count) in taken {
-            let ahead_max = self.share_of(sequence.queue, taken.len());
+            let ahead_max = self.share_of(sequence.queue, taken.len().max(self.paging.draining));
             let ahead = (count * ENTRIES_AHEAD).max(self.usual_head(sequence.queue)).min(ahead_max);
             let window = self.window_mut(*sequence);
             window.target = window.target.max(count + ahead);

@@ -4,7 +4,7 @@ use base::Millis;
 use base::machine::StateMachine;
 use base::rows::{Changes, Unreadable, Value};
 use queue::checkpoint::LIVE;
-use queue::op::{Create, Edit, End, ReadyAt};
+use queue::op::{Claim, ClaimOrder, Create, Edit, End, ReadyAt};
 use queue::options::TaskMetadata;
 use queue::{Op, Outcome, Query, Rejection, TaskId};
 
@@ -72,6 +72,47 @@ fn heads_shrink_when_more_queues_are_long() {
         member.usage().live_tasks - save_and_evict(&mut member)
     });
     assert_eq!(in_memory, [32, 2 * 20, 3 * 13, 4 * 10]);
+}
+
+/// Goal: a claim without a queue fetches for the turns of each queue, not its whole number for each.
+#[test]
+fn a_claim_of_any_queue_leaves_many_backlogs_on_disk() {
+    let mut member = with_paging();
+    let names: Vec<String> = (0..20).map(|number| format!("q{number}")).collect();
+    for command in &names {
+        create(&mut member, &Create { command, ..mail() }, 50);
+    }
+    assert_eq!(save_and_evict(&mut member), 20 * 48);
+    assert_eq!(claimed(&mut member, 40).map(|ids| ids.len()), Ok(40));
+    let rows: usize = member.fetches.iter().sum();
+    assert!(rows <= 20 * 8, "{rows} rows");
+}
+
+/// Goal: heads that have grown for one entry shrink with the next save, although nothing else happens.
+#[test]
+fn heads_shrink_after_a_large_claim() {
+    let mut member = with_paging();
+    // A quarter of this holds 10 tasks.
+    member.shard.machine.limit_resident(10 << 10);
+    let names = ["a", "b", "c", "d", "e"];
+    for command in names {
+        create(&mut member, &Create { command, ..mail() }, 100);
+    }
+    save_and_evict(&mut member);
+    run(&mut member, &[Op::Claim(Claim { commands: names.into(), order: ClaimOrder::Request, ..claim(60) })]).unwrap();
+    assert_eq!(save_and_evict(&mut member), 5 * 100 - 60 - 5 * 2);
+}
+
+/// Goal: under pressure, tasks leave memory before they have reached their limit.
+#[test]
+fn a_shard_that_conserves_evicts_at_once() {
+    let mut member = with_paging();
+    member.shard.machine.limit_resident(100 << 10);
+    create(&mut member, &mail(), 300);
+    assert_eq!(save_and_evict(&mut member), 0);
+    run(&mut member, &[Op::Conserve(true)]).unwrap();
+    member.step_fetch().unwrap();
+    assert_eq!(member.usage().paged_tasks, 300 - 32);
 }
 
 #[test]
