@@ -143,11 +143,12 @@ fn read<D: Disk>(disk: &D, name: &str) -> Result<Bytes, StorageError> {
     Ok(bytes.into())
 }
 
+/// Copies what it keeps. Each start begins a segment, so repeated starts leave many that are almost empty.
 fn read_records<D: Disk>(
     disk: &D,
     name: &str,
     sequence: u64,
-    bytes: &Bytes,
+    bytes: &[u8],
     recovered: &mut Recovered,
 ) -> Result<FoundSegment, StorageError> {
     let mut last = BTreeMap::new();
@@ -168,7 +169,7 @@ fn read_records<D: Disk>(
                             name,
                             offset,
                             recovered.shards.entry(shard).or_default(),
-                            Entry { index, term, data: bytes.slice(body) },
+                            Entry { index, term, data: Bytes::copy_from_slice(&bytes[body]) },
                         )?;
                     }
                     Record::HardState { shard, state } => recovered.shards.entry(shard).or_default().hard_state = state,
@@ -193,7 +194,7 @@ fn read_records<D: Disk>(
         return Err(StorageError::damaged(&disk.describe(name), offset as u64, what));
     }
     let behind = (next_sector(end as u64) as usize).min(bytes.len());
-    let tail = Tail { offset: proven, bytes: bytes.slice(proven as usize..behind) };
+    let tail = Tail { offset: proven, bytes: Bytes::copy_from_slice(&bytes[proven as usize..behind]) };
     Ok(FoundSegment { sequence, name: name.into(), end: end as u64, length: bytes.len() as u64, last, tail })
 }
 
