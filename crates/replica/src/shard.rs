@@ -616,8 +616,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     fn reply_when_confirmed(&mut self, now: Now, reply: UnconfirmedReply<S, C>, fx: &mut Effects<S, C>) {
         // A restarted node can be the only voter before it has applied its log.
         let is_alone = self.group.is_alone() && self.stamper.is_some() && self.machine.is_some();
+        let is_overtaken = || self.lags() && self.members.configuration.members().len() > 1;
         let is_answer = matches!(reply, UnconfirmedReply::Answer(_));
-        if is_alone {
+        if is_alone && !is_overtaken() {
             self.settle(now, reply, fx);
         } else if is_answer && (self.paging.is_blocked() || (self.steps_back && self.status.role != Role::Leader)) {
             refuse(fx, reply.into_client(), Unavailable::TooStale);
