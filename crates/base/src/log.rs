@@ -27,7 +27,7 @@ pub struct HardState {
 }
 
 /// A job for a shard's spill: a temporary list of chunks of entries, which a leader keeps on disk for the members that
-/// receive a snapshot. Its result is `None` after a failure, and otherwise the entries that it has read.
+/// are slow or receive a snapshot. Its result is `None` after a failure, and otherwise the entries that it has read.
 #[derive(Debug)]
 pub enum SpillJob {
     /// Append a chunk.

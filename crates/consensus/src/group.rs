@@ -588,11 +588,12 @@ impl Group {
 
     /// Handles a durable checkpoint, which can now be sent as a snapshot. Drops the entries that it covers, except
     /// those that a lagging member needs: up to `trailing_bytes`, or up to [`PRESENT_LOG_BYTES_MAX`] for an active
-    /// member that receives entries.
+    /// member that receives entries while there can be no spill.
     pub fn saved(&mut self, checkpoint: SnapshotOf, trailing_bytes: u64) {
         let index = checkpoint.index.0;
         assert!(index <= self.node.raft.raft_log.applied, "only applied entries are dropped");
         self.node.mut_store().saved(checkpoint);
+        self.spilling.trailing_bytes = trailing_bytes;
         self.give_up_slow_spill();
         self.compact(|group, member| {
             let is_sent = member.active && !group.spared.contains(&member.id);

@@ -73,6 +73,11 @@ impl Log {
         self.base.0
     }
 
+    /// Returns the index before the first entry in memory.
+    pub(crate) fn base(&self) -> u64 {
+        self.base.0
+    }
+
     pub(crate) fn last(&self) -> u64 {
         self.base.0 + self.entries.len() as u64
     }

@@ -125,6 +125,8 @@ fn size(entry: &Entry) -> u64 {
 pub(crate) struct Spilling {
     /// Maximum size of a spill. 0 allows none.
     pub(crate) bytes_max: u64,
+    /// Size of the saved entries that memory keeps for an absent member.
+    pub(crate) trailing_bytes: u64,
     /// The members for which the spill exists, each with the tick at which it was last present.
     pub(crate) recipients: BTreeMap<u64, u64>,
     /// No spill begins before this tick.

@@ -143,8 +143,6 @@ pub(crate) struct Shard<S: StateMachine, C> {
     reads: Reads<UnconfirmedReply<S, C>>,
     pub(crate) paging: Paging<ReadRequest<S::Query, C>>,
     catch_up: CatchUp,
-    /// This node has not caught up since it installed a snapshot, so the leader may send it a spill.
-    expects_spill: bool,
     followers: Followers,
     agreement: Agreement,
     /// Set while this node leads and accepts writes.
@@ -216,7 +214,6 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             reads: Reads::new(config.seed),
             paging: Paging::new(),
             catch_up: CatchUp::default(),
-            expects_spill: false,
             followers: Followers::default(),
             agreement: Agreement::default(),
             stamper: None,
@@ -343,12 +340,13 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.paging.holds_entry() && self.status.leader != 0 && self.has_too_many_committed()
     }
 
-    /// Returns whether the entries after a snapshot arrive faster than this follower applies and saves them. They stay
-    /// in its memory until then, and the leader's spill can be far larger.
+    /// Returns whether this follower is behind, and entries arrive faster than it applies and saves them. They stay in
+    /// its memory until then, and the leader's spill can be far larger.
     pub(crate) fn is_outrun_by_spill(&self) -> bool {
         // Congestion would drop votes, and the request for a snapshot that a restore may need.
         let follows = self.status.leader != 0 && !self.leads() && self.restoring.is_none();
-        self.expects_spill && follows && (self.is_stalled || self.has_too_many_committed())
+        let expects_spill = self.config.spill_bytes_max > 0 && self.catch_up.is_behind();
+        expects_spill && follows && (self.is_stalled || self.has_too_many_committed())
     }
 
     fn has_too_many_committed(&self) -> bool {
@@ -711,7 +709,6 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         let current_at = if self.stamper.is_some() { Some(now.mono) } else { self.reads.completed() };
         self.catch_up.update(now.mono, current_at);
-        self.expects_spill &= self.catch_up.is_behind();
         self.wake(now, fx);
         self.give_up_late(now, fx);
         match self.open(now, seeds, fx) {
@@ -1403,7 +1400,6 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         // The snapshot covers these entries, including any restore.
         self.committed.clear();
         self.needs_snapshot = false;
-        self.expects_spill = self.config.spill_bytes_max > 0;
         if let Some(Restoring { requests, .. }) = self.restoring.take() {
             self.fail(requests, Unavailable::Unknown, fx);
         }

@@ -1,4 +1,5 @@
-//! The thread that writes and reads the entries which a leader keeps for the recipients of snapshots.
+//! The thread that writes and reads the entries which a leader keeps for slow members and for the recipients of
+//! snapshots.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -34,7 +35,7 @@ fn run<S: StateMachine>(folder: Option<&Path>, jobs: &Receiver<(ShardId, SpillJo
                 event = "storage.spill_failed",
                 shard = shard.0,
                 %error,
-                "cannot keep the entries after a snapshot on disk; the member may need another snapshot"
+                "cannot keep the entries that a member lacks on disk; the member may need a snapshot"
             );
         }
         inbox.control(Control::Node(NodeControl::Spilled(shard, result.ok())));

@@ -1,8 +1,8 @@
 //! When a leader keeps entries on disk, and how it sends them.
 //!
-//! A snapshot can take longer than memory can hold the entries after it. So from the start of a snapshot until its
-//! recipient has reached the leader's checkpoint, the entries that leave the log go to a spill. Dropping a spill is
-//! always safe: its recipients get another snapshot.
+//! A member that is slow, or that receives a snapshot, can lack more entries than memory holds. So until it has reached
+//! the leader's checkpoint, the entries that leave the log go to a spill. Dropping a spill is always safe: its
+//! recipients get a snapshot.
 
 use base::log::{Entry, SpillJob};
 
@@ -10,6 +10,9 @@ use super::{Group, Progress};
 
 /// Maximum number of chunks that a member has been sent and has not acknowledged.
 const WINDOW_CHUNKS: usize = 4;
+
+/// A present member is slow if it lacks more than 1/`SLOW_PART` of the saved entries that an absent one may lack.
+const SLOW_PART: u64 = 8;
 
 /// A chunk has the size of a message, unless fewer than this number would fit into a spill.
 const CHUNKS_MIN: u64 = 256;
@@ -56,10 +59,17 @@ impl Group {
         } else if member.replicating && member.matched >= self.node.store().checkpoint() {
             None
         } else if member.active && !self.spared.contains(&member.id) {
-            (known.is_some() || self.wanted_chunk(member).is_some()).then_some(self.ticks)
+            (known.is_some() || self.is_slow(member) || self.wanted_chunk(member).is_some()).then_some(self.ticks)
         } else {
             known.filter(|tick| self.ticks - tick <= ABSENT_TIMEOUTS_MAX * self.config.election_ticks as u64)
         }
+    }
+
+    /// Returns whether a member holds too many saved entries in memory.
+    fn is_slow(&self, member: &Progress) -> bool {
+        let log = self.node.store();
+        let kept_after = log.start_of_last(self.spilling.trailing_bytes / SLOW_PART, log.checkpoint().0);
+        (log.base()..kept_after).contains(&member.matched.0)
     }
 
     /// Drops a spill whose writes do not keep up with the checkpoints.

@@ -1,4 +1,4 @@
-//! The entries that a leader keeps on disk for a member that receives a snapshot.
+//! The entries that a leader keeps on disk for a member that is slow or receives a snapshot.
 
 use base::log::SpillJob;
 
@@ -99,6 +99,29 @@ fn exchange(cluster: &mut Cluster) -> Option<Message> {
 #[test]
 fn one_snapshot_suffices_although_the_leader_keeps_no_log_in_memory() {
     assert!(!Replacement::new().finish());
+}
+
+/// Goal: the entries that a present member lacks stay in memory while they are few, and go to the disk when they are
+/// many. The member needs no snapshot.
+#[test]
+fn a_slow_member_catches_up_from_the_disk() {
+    for (trailing_bytes, chunks) in [(1 << 20, 0), (1 << 10, 20)] {
+        let mut cluster = Cluster::new(5);
+        cluster.members[0].group.limit_spill(BYTES_MAX);
+        cluster.members[0].group.campaign();
+        cluster.settle();
+        cluster.save(0, trailing_bytes);
+        cluster.cut_off = Some(3);
+        for number in 0..20 {
+            cluster.propose(0, &format!("{number}"));
+        }
+        cluster.save(0, trailing_bytes);
+        let snapshot = cluster.members[2].saved.0.index;
+        let mut run = Replacement { cluster, chunks: Vec::new(), snapshot };
+        run.run_jobs();
+        assert_eq!(run.chunks.len(), chunks);
+        assert!(!run.finish());
+    }
 }
 
 /// Goal: the leader reads only a few chunks beyond the member's acknowledgement, and sends them again if they are lost.
