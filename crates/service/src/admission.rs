@@ -23,7 +23,7 @@ const EXHAUSTED_PERCENT: u64 = 90;
 const EXPLAINING_PART: u64 = 8;
 
 /// Workers that drain a backlog fill caches, saves and the log, which producers alone leave almost empty. For that, a
-/// node reserves this much for each task in memory, up to 1/`DRAIN_PART` of its budget and the maximum, in bytes.
+/// node reserves this much for each task that stays in memory, up to 1/`DRAIN_PART` of its budget and the maximum.
 const DRAIN_BYTES_PER_TASK: u64 = 512;
 const DRAIN_PART: u64 = 6;
 const DRAIN_BYTES_MAX: u64 = 64 << 20;
@@ -51,9 +51,9 @@ impl Admission {
     /// Records what the shards hold, and makes the node reserve what their tasks will need.
     pub fn set_usage(&self, usage: Vec<ShardUsage>) {
         let Footprint { memory, disk } = usage.iter().map(ShardUsage::reserve).sum();
-        let resident_tasks: u64 = usage.iter().map(|shard| shard.live_tasks - shard.paged_tasks).sum();
+        let staying_tasks: u64 = usage.iter().map(|shard| shard.staying_tasks).sum();
         let drain_max = (self.node.memory_budget().unwrap_or(0) / DRAIN_PART).min(DRAIN_BYTES_MAX);
-        self.node.reserve(memory + (resident_tasks * DRAIN_BYTES_PER_TASK).min(drain_max), disk);
+        self.node.reserve(memory + (staying_tasks * DRAIN_BYTES_PER_TASK).min(drain_max), disk);
         *self.usage.lock() = usage;
     }
 

@@ -141,6 +141,7 @@ impl Capacity<'_> {
             ],
             live_tasks: tasks.len() as u64,
             paged_tasks: tasks.paged.tasks,
+            staying_tasks: self.store.staying_tasks(),
             wants_paging: self.store.wants_paging(),
             retried_tasks: in_memory.errors,
             waiting_tasks: batches.waiting as u64 + held.tasks,

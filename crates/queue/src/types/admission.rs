@@ -173,6 +173,8 @@ pub struct ShardUsage {
     pub live_tasks: u64,
     /// The number of those that this replica has only in its checkpoint.
     pub paged_tasks: u64,
+    /// An estimate of those that stay in its memory. The others are on the disk, or on their way there.
+    pub staying_tasks: u64,
     /// Whether it is time for [`crate::Op::AllowPaging`].
     pub wants_paging: bool,
     /// The number of tasks in memory that have an error, and so have taken their reserved memory.

@@ -59,6 +59,12 @@ impl TaskStore {
         live.tasks * RESIDENT_BYTES + live.extras + self.ended.redrivable.len() as u64 * REDRIVABLE_BYTES
     }
 
+    /// Returns about how many live tasks no sweep can evict. Without a backlog on disk, all count.
+    pub(crate) fn staying_tasks(&self) -> u64 {
+        let resident = self.tasks.resident().tasks;
+        if self.tasks.paged.tasks == 0 { resident } else { resident.min(self.paging.kept_bytes / RESIDENT_BYTES) }
+    }
+
     /// Returns whether the shard should allow paging, so that it can begin when the limit is reached.
     pub(crate) fn wants_paging(&self) -> bool {
         self.paging_head.is_none() && self.resident_bytes() > self.paging.bytes_max / 2

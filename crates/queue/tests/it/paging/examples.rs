@@ -115,6 +115,21 @@ fn a_shard_that_conserves_evicts_at_once() {
     assert_eq!(member.usage().paged_tasks, 300 - 32);
 }
 
+/// Goal: tasks on their way to the disk need no reserve for draining, but those that are pinned do.
+#[test]
+fn only_heads_and_pinned_tasks_stay() {
+    let mut member = with_paging();
+    create(&mut member, &mail(), 20);
+    assert_eq!(member.usage().staying_tasks, 20);
+    save_and_evict(&mut member);
+    create(&mut member, &mail(), 20);
+    assert_eq!(member.usage().staying_tasks, 2);
+    let options = TaskMetadata { fairness_key: Some("a".into()), ..TaskMetadata::default() }.stored();
+    create(&mut member, &Create { command: "keyed", options, ..mail() }, 10);
+    save_and_evict(&mut member);
+    assert_eq!(member.usage().staying_tasks, 12);
+}
+
 #[test]
 fn a_damaged_row_stops_only_what_needs_it() {
     let mut member = with_paging();
