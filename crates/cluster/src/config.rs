@@ -132,11 +132,14 @@ pub struct StartOptions {
     /// A secret that peers may prove instead of [`PeerConfig::secret`]. See
     /// [`Builder::accepted_secret`](crate::Builder::accepted_secret).
     pub accepted_secret: Option<Arc<[u8]>>,
+    /// Number of shards that can apply entries, write checkpoints and read rows at the same time. Default: the number
+    /// of cores.
+    pub shard_threads: Option<usize>,
 }
 
 impl Default for StartOptions {
     fn default() -> StartOptions {
-        StartOptions { scrub_interval: Millis(6 * 3_600_000), accepted_secret: None }
+        StartOptions { scrub_interval: Millis(6 * 3_600_000), accepted_secret: None, shard_threads: None }
     }
 }
 

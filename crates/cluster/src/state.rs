@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use base::ScheduleTime;
 use base::machine::StateMachine;
+use replica::ShardThreads;
 use replica::forming::Greeting;
 use storage::identity::Identity;
 
@@ -30,6 +31,7 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) me: u64,
     /// The node has no peer address and is a cluster by itself.
     pub(crate) is_alone: bool,
+    pub(crate) shard_threads: ShardThreads,
     pub(crate) clock: Clock,
     pub(crate) inbox: Arc<Inbox<S>>,
     pub(crate) published: PublishedState,
@@ -55,10 +57,12 @@ impl<S: StateMachine> State<S> {
         compensate: Compensate<S>,
         options: StartOptions,
     ) -> State<S> {
-        let StartOptions { scrub_interval, accepted_secret } = options;
+        let StartOptions { scrub_interval, accepted_secret, shard_threads } = options;
+        let cores = || std::thread::available_parallelism().map_or(1, usize::from);
         State {
             me: own.me.id,
             is_alone: config.peers.is_none(),
+            shard_threads: ShardThreads::new(shard_threads.unwrap_or_else(cores), config.shards),
             clock: config.clock.clone(),
             inbox: Arc::new(Inbox::new(config.shards, config.inbox_depth)),
             published: PublishedState::new(config.clock.now().mono),

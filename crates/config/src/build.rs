@@ -129,6 +129,7 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
     Settings {
         files: Files { peers: meeting.encryption.take(), http: encryption, roles },
         node: node_of(values, meeting),
+        shard_threads: values.maybe_number("shardThreads").map(|threads| threads as usize),
         scrub_interval: values.duration("storage.scrubInterval"),
         accepted_secret: values.maybe_text("cluster.acceptedSecret").map(|secret| secret.as_bytes().into()),
         join_timeout: values.maybe_duration("cluster.joinTimeout"),

@@ -467,6 +467,8 @@ pub static SECTIONS: &[Section] = sections! {
             "Maximum time between syncs if storage.durability is buffered";
         Fixed "shards": Int(1, SHARDS_MAX as u64), Is("1"),
             "Number of shards. Each shard is a Raft group, and each queue belongs to one shard";
+        Node "shardThreads": Int(1, 256), Computed("number of CPU cores"),
+            "Number of shards that can apply entries, write checkpoints and read rows at the same time";
         Node "storage.segmentBytes": Size(MIB, GIB), Is("64MiB"),
             "Maximum size of a log segment. A new log starts with 1 MiB. The default is at most 1/32 of \
              memory.budget and 1/64 of the disk";

@@ -428,6 +428,44 @@ impl<S: StateMachine, C> Default for Effects<S, C> {
     }
 }
 
+impl<S: StateMachine, C> Effects<S, C> {
+    /// Moves all effects of `later` behind these.
+    pub(crate) fn append(&mut self, later: &mut Effects<S, C>) {
+        let Effects {
+            messages,
+            writes,
+            must_sync,
+            after_sync,
+            installs,
+            swaps,
+            fetches,
+            spills,
+            replies,
+            signals,
+            transitions,
+            proposed,
+        } = later;
+        self.must_sync = self.must_sync.max(std::mem::take(must_sync));
+        append(&mut self.messages, messages);
+        append(&mut self.writes, writes);
+        append(&mut self.after_sync.tickets, &mut after_sync.tickets);
+        append(&mut self.after_sync.messages, &mut after_sync.messages);
+        append(&mut self.installs, installs);
+        append(&mut self.swaps, swaps);
+        append(&mut self.fetches, fetches);
+        append(&mut self.spills, spills);
+        append(&mut self.replies, replies);
+        append(&mut self.signals, signals);
+        append(&mut self.transitions, transitions);
+        append(&mut self.proposed, proposed);
+    }
+}
+
+/// Like [`Vec::append`], but copies nothing for the first shard that has effects.
+fn append<T>(all: &mut Vec<T>, later: &mut Vec<T>) {
+    if all.is_empty() && !later.is_empty() { std::mem::swap(all, later) } else { all.append(later) }
+}
+
 /// Status of a shard on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardStatus {

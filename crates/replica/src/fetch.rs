@@ -65,7 +65,7 @@ pub(crate) struct FetchWatch {
 }
 
 impl FetchWatch {
-    /// Returns the number of ticks without progress. `steps`: those of all shards, if a fetch is in progress.
+    /// Returns the number of ticks without progress. `steps`: those of one thread, if a fetch is in progress.
     pub(crate) fn tick(&mut self, steps: Option<u64>) -> u64 {
         self.ticks = if steps.is_some() && steps == self.steps { self.ticks + 1 } else { 0 };
         self.steps = steps;

@@ -16,7 +16,8 @@
 //! handles a node that another cluster lists as its member. [`transfer`] sends and receives snapshots in pieces, and
 //! `replies` encodes replies for other nodes. `restores` replaces all data with a backup. `replay` applies entries
 //! without a group. [`observations`] holds what a node knows about the fitness of members. `paging` holds entries
-//! and queries back until a `fetch` has read their rows from the checkpoint.
+//! and queries back until a `fetch` has read their rows from the checkpoint. A `step` lets another thread work for a
+//! shard, and `threads` divides the checkpoints among threads.
 
 pub mod admission;
 mod batch;
@@ -45,6 +46,8 @@ pub mod restores;
 mod runner;
 mod shard;
 mod stamp;
+mod step;
+mod threads;
 pub mod time;
 pub mod tokens;
 pub mod transfer;
@@ -75,4 +78,6 @@ pub use replica::{Replica, RestoreShard};
 pub use restores::{RestoreId, RestoreStep, Restores};
 pub use runner::{Arrived, Installed, Job, Jobs, OnSaved, OnShown, Runner, RunnerConfig};
 pub use shard::{Fault, Halt};
+pub use step::{Executor, InOrder, Step, StepKind};
+pub use threads::ShardThreads;
 pub use tokens::{JoinToken, Joining, TokenStep};

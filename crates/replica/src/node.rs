@@ -21,6 +21,7 @@ use crate::log::Logged;
 use crate::members::{Member, Members};
 use crate::replica::{Replica, RestoreShard};
 use crate::runner::{Arrived, Installed, Jobs, OnSaved, OnShown, Runner, RunnerConfig};
+use crate::threads::ShardThreads;
 use crate::time::WallClocks;
 use crate::triage::{Backlog, Condition, DiskHealth, Triage, Vitals};
 
@@ -28,7 +29,7 @@ use crate::triage::{Backlog, Condition, DiskHealth, Triage, Vitals};
 /// network.
 pub const MESSAGES_MAX: usize = 8_192;
 
-/// Number of waiting jobs beyond which rows are collected later.
+/// Number of waiting jobs of a thread beyond which rows are collected later.
 pub const JOBS_MAX: usize = 8;
 
 /// Maximum length of a tick of consensus time.
@@ -133,7 +134,9 @@ pub struct Node<S: StateMachine, C> {
     next_tick: Mono,
     first_election: FirstElection,
     triage: Triage,
-    fetches: FetchWatch,
+    threads: ShardThreads,
+    /// One for each thread.
+    fetches: Vec<FetchWatch>,
     clocks: WallClocks,
 }
 
@@ -183,7 +186,8 @@ impl<S: StateMachine, C: Client> Node<S, C> {
             next_tick: now.mono + tick,
             first_election,
             triage: Triage::new(config.id, config.election_timeout),
-            fetches: FetchWatch::default(),
+            threads: config.runner.threads,
+            fetches: (0..config.runner.threads.count()).map(|_| FetchWatch::default()).collect(),
             clocks,
         })
     }
@@ -205,7 +209,9 @@ impl<S: StateMachine, C: Client> Node<S, C> {
         let Runner { replica, effects, log, .. } = &mut self.runner;
         replica.agree(now, &self.clocks);
         let (ticks, bytes) = log.tick();
-        let waited = Millis(self.tick.0 * ticks.max(self.fetches.tick(replica.fetch_steps())));
+        let steps = |thread| replica.fetch_steps(|shard| self.threads.of(shard) == thread);
+        let fetches = self.fetches.iter_mut().enumerate().map(|(thread, watch)| watch.tick(steps(thread)));
+        let waited = Millis(self.tick.0 * fetches.fold(ticks, u64::max));
         // A write that has seen one tick may have just begun.
         let backlog = Backlog { waited, bytes: if ticks > 1 { bytes } else { 0 } };
         if self.triage.tick(now, condition, &backlog, replica, &mut self.leadership) {

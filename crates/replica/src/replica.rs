@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::log::HardState;
 use base::machine::StateMachine;
-use base::rows::{Changes, Unreadable};
+use base::rows::Unreadable;
 use base::{Index, Mono, ShardId, Term};
 use consensus::{Configuration, Group, GroupConfig, LostLog, Message, Progress, Restored};
 
@@ -13,6 +13,7 @@ use crate::event::{AfterSync, Client, Effects, Event, Now, ShardStatus};
 use crate::fetch::FetchResult;
 use crate::members::{Members, encode_note};
 use crate::shard::{Halt, ReadRequest, Shard, Start};
+use crate::step::{Collected, Executor, Step, Work};
 use crate::time::{Agreement, WallClocks};
 
 /// The group that records restores.
@@ -38,7 +39,10 @@ pub struct RestoreShard<S> {
 
 /// One replica of N shards. See the crate's documentation.
 pub struct Replica<S: StateMachine, C> {
-    shards: BTreeMap<ShardId, Shard<S, C>>,
+    /// Boxed, because steps move them.
+    shards: BTreeMap<ShardId, Box<Shard<S, C>>>,
+    /// Empty effects for the steps, whose memory is reused.
+    spare_effects: BTreeMap<ShardId, Box<Effects<S, C>>>,
     /// Members of [`Event::Closed`]. The groups learn of them after the messages of the turn, which were sent earlier.
     closed: BTreeSet<u64>,
 }
@@ -83,9 +87,9 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
             if alone {
                 shard.group_mut().campaign();
             }
-            shards.insert(id, shard);
+            shards.insert(id, Box::new(shard));
         }
-        Ok(Replica { shards, closed: BTreeSet::new() })
+        Ok(Replica { shards, spare_effects: BTreeMap::new(), closed: BTreeSet::new() })
     }
 
     /// Handles an event. Its effects come from the next [`Replica::poll`], except refusals, which are in `fx` at once.
@@ -158,20 +162,30 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         }
     }
 
-    /// Performs all pending work of all shards. `seeds` returns 128 unpredictable bits for each proposed entry.
+    /// Performs all pending work of all shards.
     ///
     /// # Errors
     /// A committed entry cannot be applied, or a part of the log is lost. The node must stop.
-    pub fn poll(&mut self, now: Now, mut seeds: impl FnMut() -> [u8; 16], fx: &mut Effects<S, C>) -> Result<(), Halt> {
+    pub fn poll(&mut self, now: Now, executor: &mut impl Executor<S, C>, fx: &mut Effects<S, C>) -> Result<(), Halt> {
         while let Some(member) = self.closed.pop_first() {
             self.shards.values_mut().for_each(|shard| shard.group_mut().on_closed(member));
         }
-        for id in self.shards() {
-            let first = *self.members(RECORDS).restores();
-            let shard = self.shard_mut(id);
-            shard.follow_restores(&first, fx);
-            shard.poll(now, &mut seeds, fx)?;
+        let restores = *self.members(RECORDS).restores();
+        let mut steps = Vec::with_capacity(self.shards.len());
+        while let Some((id, shard)) = self.shards.pop_first() {
+            let effects = self.spare_effects.remove(&id).unwrap_or_default();
+            steps.push(Step { id, shard, work: Work::Poll { now, restores, effects, result: Ok(()) } });
         }
+        executor.run(&mut steps);
+        let mut polled = Ok(());
+        for Step { id, shard, work } in steps {
+            let Work::Poll { mut effects, result, .. } = work else { unreachable!("a step keeps its work") };
+            fx.append(&mut effects);
+            self.shards.insert(id, shard);
+            self.spare_effects.insert(id, effects);
+            polled = polled.and(result);
+        }
+        polled?;
         // The restores that group 0 has just applied affect all groups, itself included, before any further request.
         let first = *self.members(RECORDS).restores();
         self.shards.values_mut().for_each(|shard| shard.follow_restores(&first, fx));
@@ -209,10 +223,10 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.get_mut(&result.shard)?.on_fetched(now, result)
     }
 
-    /// Returns a number that grows while fetches make progress, or `None` if there is no fetch.
-    pub(crate) fn fetch_steps(&self) -> Option<u64> {
-        let is_fetching = self.shards.values().any(|shard| shard.paging.is_fetching());
-        is_fetching.then(|| self.shards.values().map(|shard| shard.paging.steps()).sum())
+    /// Returns a number that grows while the fetches of some shards make progress, or `None` if they have no fetch.
+    pub(crate) fn fetch_steps(&self, is_watched: impl Fn(ShardId) -> bool) -> Option<u64> {
+        let watched = || self.shards.iter().filter(|(id, _)| is_watched(**id)).map(|(_, shard)| &shard.paging);
+        watched().any(|paging| paging.is_fetching()).then(|| watched().map(|paging| paging.steps()).sum())
     }
 
     /// Returns whether the next entry of a shard needs rows that cannot be read.
@@ -291,7 +305,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
 
     /// Returns whether all submitted requests were proposed and consensus has no pending work.
     pub fn is_idle(&self) -> bool {
-        self.shards.values().all(Shard::is_idle)
+        self.shards.values().all(|shard| shard.is_idle())
     }
 
     /// Returns when the next [`Replica::poll`] is due if no event arrives.
@@ -307,7 +321,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
 
     /// Returns the status of all shards.
     pub fn status(&self) -> Vec<ShardStatus> {
-        self.shards.values().map(Shard::status).collect()
+        self.shards.values().map(|shard| shard.status()).collect()
     }
 
     /// Returns the shards in which this node has not caught up since its start, or has lacked committed entries for
@@ -319,7 +333,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     /// Returns the members that have lacked committed entries for several seconds, each with a shard that this node
     /// leads. Call it with every tick.
     pub fn followers_behind(&mut self, now: Now) -> BTreeSet<(u64, ShardId)> {
-        let of_shard = |(id, shard): (&ShardId, &mut Shard<S, C>)| {
+        let of_shard = |(id, shard): (&ShardId, &mut Box<Shard<S, C>>)| {
             let id = *id;
             shard.followers_behind(now.mono).into_iter().map(move |member| (member, id))
         };
@@ -355,7 +369,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
 
     /// Returns whether the state of a shard changes faster than it is saved.
     pub(crate) fn is_save_overdue(&self) -> bool {
-        self.shards.values().any(Shard::is_save_overdue)
+        self.shards.values().any(|shard| shard.is_save_overdue())
     }
 
     /// Makes the operations of all shards wait, or ends that. Elections, replication and reads continue.
@@ -394,12 +408,24 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shard_mut(shard).freeze()
     }
 
-    /// Collects about `rows_max` more changes of the frozen state. Returns true if these were the last ones.
-    ///
-    /// # Panics
-    /// The node does not have the shard, or its state is not frozen.
-    pub fn collect(&mut self, shard: ShardId, rows_max: usize, changes: &mut Changes) -> bool {
-        self.shard_mut(shard).loaded_mut().collect(rows_max, changes)
+    /// Collects some more changes of the frozen states of these shards.
+    pub(crate) fn collect(
+        &mut self,
+        shards: impl Iterator<Item = ShardId>,
+        executor: &mut impl Executor<S, C>,
+    ) -> Vec<(ShardId, Collected)> {
+        let step = |id| {
+            let shard = self.shards.remove(&id).expect("the node has this shard");
+            Step { id, shard, work: Work::Collect(Collected::default()) }
+        };
+        let mut steps = shards.map(step).collect();
+        executor.run(&mut steps);
+        let end = |Step { id, shard, work }| {
+            let Work::Collect(collected) = work else { unreachable!("a step keeps its work") };
+            self.shards.insert(id, shard);
+            (id, collected)
+        };
+        steps.into_iter().map(end).collect()
     }
 
     /// Ends the save of the frozen state after its checkpoint has become durable. Drops the entries that the checkpoint
@@ -458,7 +484,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     /// Returns whether a checkpoint should begin early: a member needs a newer snapshot, or a state machine can free
     /// much memory.
     pub fn wants_checkpoint(&self) -> bool {
-        self.shards.values().any(Shard::wants_checkpoint)
+        self.shards.values().any(|shard| shard.wants_checkpoint())
     }
 
     /// Returns the id of a group's leader, as far as this node knows. 0 if there is none.

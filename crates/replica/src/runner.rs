@@ -21,10 +21,9 @@ use crate::log::{LogJob, LogQueue, Logged, MakeSpare};
 use crate::members::Members;
 use crate::replica::Replica;
 use crate::shard::Halt;
+use crate::step::{Collected, Executor};
+use crate::threads::ShardThreads;
 use consensus::Message;
-
-/// Number of rows that one turn collects for a checkpoint. This takes about 0.2 ms.
-const ROWS_PER_TURN: usize = 512;
 
 /// The smallest size of the log behind a checkpoint in progress that stalls operations, in bytes.
 const STALL_BYTES_MIN: u64 = 16 << 20;
@@ -39,9 +38,11 @@ pub struct RunnerConfig {
     /// If set, replies do not wait for a sync of their entries, and the log is synced at this interval. Votes are
     /// always synced.
     pub buffered: Option<Millis>,
+    /// The threads that perform [`Job`]s. Each saves one shard at a time.
+    pub threads: ShardThreads,
 }
 
-/// Slow work that runs on another thread. Jobs run in order.
+/// Slow work that runs on another thread. The jobs of a [shard](Job::shard) run in order.
 pub enum Job {
     /// Write changes to the current checkpoint.
     Write(ShardId, Changes),
@@ -55,12 +56,24 @@ pub enum Job {
     /// Do the same with this file, which a restore has staged, then call [`Runner::restored`].
     Restore(PathBuf, Box<Swap>),
     /// Drop a value that takes long to drop.
-    Drop(Box<dyn Send>),
+    Drop(ShardId, Box<dyn Send>),
     /// Create a spare file for the log, then call [`Runner::add_spare`].
     MakeSpare(MakeSpare),
 }
 
-/// A queue of [`Job`]s.
+impl Job {
+    /// Returns the shard whose thread performs the job.
+    pub fn shard(&self) -> ShardId {
+        match self {
+            Job::Write(shard, _) | Job::Commit(shard, _) | Job::Show(shard, _) | Job::Drop(shard, _) => *shard,
+            Job::Install(info, _) => info.shard,
+            Job::Restore(_, swap) => swap.shard,
+            Job::MakeSpare(_) => ShardId(0),
+        }
+    }
+}
+
+/// The queues of [`Job`]s, one for each thread.
 pub trait Jobs {
     /// Adds a job if the queue has room.
     ///
@@ -125,6 +138,25 @@ struct Saving {
     committed: bool,
 }
 
+impl Saving {
+    fn wants_rows(&self) -> bool {
+        !self.complete && self.waiting.is_none()
+    }
+
+    /// Adds the collected changes to the job queue, and then the end of the checkpoint, as far as there is room.
+    fn queue(&mut self, is_durable: bool, jobs: &mut impl Jobs) {
+        if let Some(changes) = self.waiting.take()
+            && let Err(Job::Write(_, changes)) = jobs.try_queue(Job::Write(self.shard, changes))
+        {
+            self.waiting = Some(changes);
+        }
+        if self.complete && self.waiting.is_none() && !self.committed {
+            let end = if is_durable { Job::Commit } else { Job::Show };
+            self.committed = jobs.try_queue(end(self.shard, self.meta.clone())).is_ok();
+        }
+    }
+}
+
 /// A snapshot that was installed.
 pub struct Installed {
     /// The last entry that the snapshot covers.
@@ -163,7 +195,8 @@ pub struct Runner<S: StateMachine, C> {
     swapping: BTreeSet<ShardId>,
     /// The shards that the current round of checkpoints has not saved yet.
     to_save: Vec<ShardId>,
-    saving: Option<Saving>,
+    /// The checkpoint in progress on each thread.
+    saving: Vec<Option<Saving>>,
     /// The current round saves a cut, whose states are not all chosen yet.
     search: Option<CutSearch>,
     /// The shards in `to_save` that are frozen already, because they belong to a cut.
@@ -206,7 +239,7 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
             installing: BTreeMap::new(),
             swapping: BTreeSet::new(),
             to_save: Vec::new(),
-            saving: None,
+            saving: (0..config.threads.count()).map(|_| None).collect(),
             search: None,
             frozen: BTreeMap::new(),
             holds: Holds::default(),
@@ -273,8 +306,8 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
     ///
     /// # Panics
     /// Consensus accepted a snapshot that has not arrived.
-    pub fn begin(&mut self, now: Now, seeds: impl FnMut() -> [u8; 16], jobs: &mut impl Jobs) -> Result<(), Halt> {
-        self.replica.poll(now, seeds, &mut self.effects)?;
+    pub fn begin(&mut self, now: Now, executor: &mut impl Executor<S, C>, jobs: &mut impl Jobs) -> Result<(), Halt> {
+        self.replica.poll(now, executor, &mut self.effects)?;
         if let Some(search) = &self.search {
             search.advance(now, &mut self.replica, &mut self.effects)?;
         }
@@ -308,9 +341,9 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
     /// Drops the state of a shard that is being replaced, and cancels its save. The current round waits for the
     /// replacement, which is also a checkpoint.
     fn unload(&mut self, shard: ShardId, jobs: &mut impl Jobs) {
-        jobs.queue(Job::Drop(Box::new(self.replica.unload(shard, &mut self.effects))));
+        jobs.queue(Job::Drop(shard, Box::new(self.replica.unload(shard, &mut self.effects))));
         self.frozen.remove(&shard);
-        if self.saving.take_if(|saving| saving.shard == shard).is_some() {
+        if self.saving_of(shard).take_if(|saving| saving.shard == shard).is_some() {
             self.to_save.push(shard);
         }
     }
@@ -340,7 +373,7 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
 
     /// Begins a due round of checkpoints, and continues the current one. A node that is stopping writes a last round of
     /// all shards.
-    pub fn checkpoint(&mut self, now: Now, stopping: bool, jobs: &mut impl Jobs) {
+    pub fn checkpoint(&mut self, now: Now, stopping: bool, executor: &mut impl Executor<S, C>, jobs: &mut impl Jobs) {
         if !self.is_saving() {
             self.end_round(now);
             if self.holds.is_empty() {
@@ -348,14 +381,13 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
             }
         }
         self.freeze_cut(now);
-        if self.saving.is_none()
-            && self.search.is_none()
-            && let Some(place) = self.to_save.iter().rposition(|shard| !self.is_being_replaced(*shard))
+        while self.search.is_none()
+            && let Some(place) = self.to_save.iter().rposition(|shard| self.can_save(*shard))
         {
             let shard = self.to_save.remove(place);
-            self.saving = Some(self.frozen.remove(&shard).unwrap_or_else(|| self.freeze(now, shard)));
+            *self.saving_of(shard) = Some(self.frozen.remove(&shard).unwrap_or_else(|| self.freeze(now, shard)));
         }
-        self.collect(jobs);
+        self.collect(executor, jobs);
         self.replica.stall(self.is_outrun());
     }
 
@@ -364,7 +396,7 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
     fn is_outrun(&self) -> bool {
         let written = self.log_bytes - self.log_bytes_at_checkpoint;
         let written_max = (self.config.checkpoint_log_bytes / 2).saturating_mul(3).max(STALL_BYTES_MIN);
-        (self.saving.is_some() && written >= written_max) || self.replica.is_save_overdue()
+        (self.saving.iter().any(Option::is_some) && written >= written_max) || self.replica.is_save_overdue()
     }
 
     /// Begins a round of checkpoints if one is due or requested.
@@ -422,6 +454,15 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
         Saving { shard, meta, at: now.mono, waiting: None, complete: false, committed: false }
     }
 
+    /// Returns the checkpoint in progress on the thread of `shard`.
+    fn saving_of(&mut self, shard: ShardId) -> &mut Option<Saving> {
+        &mut self.saving[self.config.threads.of(shard)]
+    }
+
+    fn can_save(&self, shard: ShardId) -> bool {
+        self.saving[self.config.threads.of(shard)].is_none() && !self.is_being_replaced(shard)
+    }
+
     fn is_being_replaced(&self, shard: ShardId) -> bool {
         self.installing.contains_key(&shard) || self.swapping.contains(&shard)
     }
@@ -449,28 +490,14 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
         (is_free && !self.callbacks[0].shows.is_empty()).then_some(self.show_from)
     }
 
-    /// Collects some rows of the current checkpoint and adds them to the job queue.
-    fn collect(&mut self, jobs: &mut impl Jobs) {
-        let Some(saving) = &mut self.saving else { return };
-        if saving.committed {
-            return;
+    /// Collects some rows of the checkpoints in progress and adds them to the job queues.
+    fn collect(&mut self, executor: &mut impl Executor<S, C>, jobs: &mut impl Jobs) {
+        let shards = self.saving.iter().flatten().filter(|saving| saving.wants_rows()).map(|saving| saving.shard);
+        for (shard, Collected { changes, is_complete }) in self.replica.collect(shards, executor) {
+            let saving = self.saving_of(shard).as_mut().expect("it has wanted these rows");
+            (saving.waiting, saving.complete) = (Some(changes), is_complete);
         }
-        if saving.waiting.is_none() && !saving.complete {
-            let mut changes = Changes::default();
-            saving.complete = self.replica.collect(saving.shard, ROWS_PER_TURN, &mut changes);
-            saving.waiting = Some(changes);
-        }
-        if let Some(changes) = saving.waiting.take()
-            && let Err(Job::Write(_, changes)) = jobs.try_queue(Job::Write(saving.shard, changes))
-        {
-            saving.waiting = Some(changes);
-        }
-        if saving.complete && saving.waiting.is_none() {
-            let shard = saving.shard;
-            let meta = saving.meta.clone();
-            let job = if self.is_durable { Job::Commit(shard, meta) } else { Job::Show(shard, meta) };
-            saving.committed = jobs.try_queue(job).is_ok();
-        }
+        self.saving.iter_mut().flatten().for_each(|saving| saving.queue(self.is_durable, jobs));
     }
 
     // Completed jobs.
@@ -479,10 +506,10 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
     /// replaced it.
     pub fn saved(&mut self, shard: ShardId, index: Index, jobs: &mut impl Jobs) -> bool {
         let of_this = |saving: &mut Saving| saving.shard == shard && saving.meta.index == index;
-        let Some(saving) = self.saving.take_if(of_this) else { return false };
+        let Some(saving) = self.saving_of(shard).take_if(of_this) else { return false };
         self.shown.insert(shard, (index, saving.at));
         let garbage = if self.is_durable { self.replica.saved(shard) } else { self.replica.shown(shard) };
-        jobs.queue(Job::Drop(garbage));
+        jobs.queue(Job::Drop(shard, garbage));
         if !self.is_durable {
             return false;
         }
@@ -530,12 +557,12 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
 
     /// Returns whether a round of checkpoints is in progress.
     pub fn is_saving(&self) -> bool {
-        self.saving.is_some() || self.search.is_some() || !self.to_save.is_empty()
+        self.saving.iter().any(Option::is_some) || self.search.is_some() || !self.to_save.is_empty()
     }
 
     /// Returns whether another turn has rows to collect at once.
     pub fn is_collecting(&self) -> bool {
-        self.saving.as_ref().is_some_and(|saving| !saving.complete && saving.waiting.is_none())
+        self.saving.iter().flatten().any(Saving::wants_rows)
     }
 
     /// Returns whether the last round of checkpoints covers all writes.

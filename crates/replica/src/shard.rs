@@ -316,6 +316,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.applied
     }
 
+    pub(crate) fn has_entries_to_apply(&self) -> bool {
+        self.group.status().commit > self.applied
+    }
+
     pub(crate) fn members(&self) -> &Members {
         &self.members
     }

@@ -96,6 +96,7 @@ impl Server {
         let hooks = hooks(&settings, epochs.clone(), observers);
         let mut options = cluster::StartOptions::default();
         options.scrub_interval = settings.scrub_interval;
+        options.shard_threads = settings.shard_threads;
         options.accepted_secret.clone_from(&settings.accepted_secret);
         let node = Node::start_with(settings.node.clone(), hooks, options).map_err(Exit::Start)?;
         let handle = node.handle().clone();

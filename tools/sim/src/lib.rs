@@ -45,6 +45,7 @@ pub mod run;
 pub mod script;
 mod spills;
 mod start;
+mod threads;
 mod turns;
 mod upgrade;
 mod world;

@@ -7,6 +7,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use base::rng::{SplitMix, mix_all};
+use replica::ShardThreads;
 
 use crate::random::{between, log_uniform};
 
@@ -192,6 +193,8 @@ options! {
     upgrade_ms: calm 0, drawn 0;
     /// 1: after the upgrade, nodes keep tasks only in their checkpoints. It also has a generator of its own.
     paging: calm 0, drawn 0;
+    /// Threads of each kind for the shards. It also has a generator of its own.
+    threads: calm 1, drawn 1;
     /// Probability that a fetch finds its checkpoint damaged.
     bad_rows: calm 0, drawn 2_000, class "bit-flips";
 }
@@ -280,7 +283,12 @@ impl Options {
             _ => between(&mut rng, 2_000, options.storm_ms / 2),
         };
         options.paging = u64::from(!SplitMix::new(mix_all(&[seed, 6])).one_in(8));
+        options.threads = 1 + SplitMix::new(mix_all(&[seed, 20])).below(4);
         Ok(options)
+    }
+
+    pub(crate) fn shard_threads(&self) -> ShardThreads {
+        ShardThreads::new(self.threads as usize, self.shards as u16)
     }
 
     /// Whether the run has paging, which needs the upgrade.

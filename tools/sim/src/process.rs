@@ -6,23 +6,22 @@ use std::rc::Rc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 
 use base::machine::StateMachine;
-use base::rng::SplitMix;
 use base::{Mono, ShardId};
 use queue::admission::{Pressure, ShardUsage};
 use queue::bulk::BulkId;
 use queue::{Answer, Query, QueueMachine};
 use replica::forming::{ClusterId, Forming};
-use replica::node::JOBS_MAX;
 use replica::transfer::{SnapshotReceiver, SnapshotSender};
 use replica::triage::Vitals;
 use replica::whereabouts::Whereabouts;
-use replica::{Event, Job, Jobs, LogWriter, Message, NodeControl};
+use replica::{Event, LogWriter, Message, NodeControl};
 
 use crate::address::AddressSettings;
 use crate::clock::Clock;
 use crate::directory::Directory;
 use crate::disk::SimDisk;
 use crate::link::Connection;
+use crate::threads::{JobQueues, Shuffled};
 use crate::world::{self, World};
 
 /// The client of a request to a replica. The default is the node itself.
@@ -46,31 +45,10 @@ pub(crate) type Control = NodeControl<QueueMachine, Caller>;
 pub(crate) type Replica = replica::Replica<QueueMachine, Caller>;
 pub(crate) type ReplicaEvent = Event<QueueMachine, Caller>;
 
-/// The jobs that wait, and the step of the first one if it is running.
-#[derive(Default)]
-pub(crate) struct JobQueue {
-    pub waiting: VecDeque<Job>,
-    pub running: Option<&'static str>,
-}
-
-impl Jobs for JobQueue {
-    fn try_queue(&mut self, job: Job) -> Result<(), Job> {
-        if self.waiting.len() >= JOBS_MAX {
-            return Err(job);
-        }
-        self.queue(job);
-        Ok(())
-    }
-
-    fn queue(&mut self, job: Job) {
-        self.waiting.push_back(job);
-    }
-}
-
 /// The process of a member.
 pub(crate) struct Process {
     pub node: replica::Node<QueueMachine, Caller>,
-    pub seeds: SplitMix,
+    pub executor: Shuffled,
     /// Addresses of other nodes in its settings.
     pub addresses: Vec<String>,
     pub inbox: Inbox,
@@ -81,7 +59,7 @@ pub(crate) struct Process {
     pub whereabouts: BTreeMap<u64, Whereabouts>,
     /// Bulk operations that it runs.
     pub running_bulk: BTreeSet<(ShardId, BulkId)>,
-    pub jobs: JobQueue,
+    pub jobs: JobQueues,
     /// Number of tasks that were paged out at the last check of each current state.
     pub paged: BTreeMap<ShardId, u64>,
     /// The chunks of each spill.

@@ -25,7 +25,8 @@ use crate::drivers::DUTIES;
 use crate::illness::REPORT_INTERVAL;
 use crate::observed::FIRST_ENTRY;
 use crate::options::Options;
-use crate::process::{Inbox, JobQueue, Process, State, usage};
+use crate::process::{Inbox, Process, State, usage};
+use crate::threads::{JobQueues, Shuffled};
 use crate::world::World;
 
 /// Minimum length of a lease, ms.
@@ -93,6 +94,7 @@ fn node_config(id: u64, seed: u64, options: &Options) -> NodeConfig {
             checkpoint_interval: Millis(options.checkpoint_ms),
             checkpoint_log_bytes: options.checkpoint_log_bytes,
             buffered: None,
+            threads: options.shard_threads(),
         },
         promotion: Promotion { lag: 20, after: Millis(500) },
         report_interval: REPORT_INTERVAL,
@@ -238,14 +240,14 @@ impl World {
             .map_err(|(shard, lost)| replica::lost_log("its log".into(), shard, lost))?;
         let mut process = Process {
             node,
-            seeds: SplitMix::new(self.rng.next_u64()),
+            executor: Shuffled { threads: config.runner.threads, rng: SplitMix::new(self.rng.next_u64()) },
             addresses: self.named_addresses(n),
             inbox: Inbox::default(),
             sending: BTreeMap::new(),
             receiving: SnapshotReceiver::default(),
             whereabouts: BTreeMap::new(),
             running_bulk: BTreeSet::new(),
-            jobs: JobQueue::default(),
+            jobs: JobQueues::new(config.runner.threads),
             paged: BTreeMap::new(),
             spills: BTreeMap::new(),
             log: LogWriter::new(wal),
@@ -295,8 +297,10 @@ impl World {
     /// Ends a process: its connections break, and the results of its requests are unknown.
     fn end_process(&mut self, n: usize) {
         if let Some(process) = self.nodes[n].process() {
-            let steps = [process.logging_since.map(|_| "K06-write"), process.jobs.running];
-            steps.into_iter().flatten().for_each(|step| self.reach(step));
+            let mut steps: Vec<_> = process.jobs.running().collect();
+            steps.extend((steps.len() > 1).then_some("K06-threads"));
+            steps.extend(process.logging_since.map(|_| "K06-write"));
+            steps.into_iter().for_each(|step| self.reach(step));
         }
         let node = &mut self.nodes[n];
         node.epoch += 1;

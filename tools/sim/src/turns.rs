@@ -67,11 +67,11 @@ impl World {
             return Ok(());
         }
         let process = self.process(n);
-        process.node.runner.checkpoint(now, false, &mut process.jobs);
+        process.node.runner.checkpoint(now, false, &mut process.executor, &mut process.jobs);
         for event in process.inbox.take_signalled() {
             event(self);
         }
-        self.begin_job(n);
+        (0..self.options.shard_threads().count()).for_each(|thread| self.begin_job(n, thread));
         self.begin_fetches(n);
         self.begin_spills(n);
         self.rest(n)
@@ -165,13 +165,7 @@ impl World {
             }
         }
         process.node.lead(now);
-        let seeds = &mut process.seeds;
-        let seed = || {
-            let low = u128::from(seeds.next_u64());
-            let high = u128::from(seeds.next_u64());
-            (low | high << 64).to_le_bytes()
-        };
-        let begun = process.node.runner.begin(now, seed, &mut process.jobs);
+        let begun = process.node.runner.begin(now, &mut process.executor, &mut process.jobs);
         begun.map_err(|halt| self.halt(n, halt))?;
         for (shard, why) in failed_fetches {
             self.check_failed_fetch(n, shard, &why);
@@ -295,40 +289,40 @@ impl World {
 
     // Jobs.
 
-    fn begin_job(&mut self, n: usize) {
-        let Some(process) = self.nodes[n].process_mut().filter(|process| process.jobs.running.is_none()) else {
-            return;
-        };
-        let Some(job) = process.jobs.waiting.front() else { return };
+    fn begin_job(&mut self, n: usize, thread: usize) {
+        let queue = self.nodes[n].process_mut().map(|process| &mut process.jobs.queues[thread]);
+        let Some(queue) = queue.filter(|queue| queue.running.is_none()) else { return };
+        let Some(job) = queue.waiting.front() else { return };
         let (mean, step) = match job {
             Job::Write(..) => (300, "K06-rows"),
             Job::Commit(..) => (2_000, "K06-commit"),
             Job::Show(..) => (2_000, "K06-show"),
             Job::Install(..) => (self.options.install_us, "K06-install"),
-            Job::Drop(_) => (1, "K06-drop"),
+            Job::Drop(..) => (1, "K06-drop"),
             Job::Restore(..) => (1, "K06-restore"),
             Job::MakeSpare(_) => (1_000, "K06-spare"),
         };
-        process.jobs.running = Some(step);
+        queue.running = Some(step);
         let length = self.duration(n, mean);
         self.after_disk(n, length, move |world| {
-            world.do_job(n)?;
-            world.begin_job(n);
+            world.do_job(n, thread)?;
+            world.begin_job(n, thread);
             world.wake(n);
             Ok(())
         });
         self.die_in(n, step, length);
     }
 
-    fn do_job(&mut self, n: usize) -> Result<(), Box<dyn Error>> {
+    fn do_job(&mut self, n: usize, thread: usize) -> Result<(), Box<dyn Error>> {
         let Node { state: State::Running(process), directory, fails_at_save, .. } = &mut self.nodes[n] else {
             return Ok(());
         };
-        process.jobs.running = None;
-        let Some(job) = process.jobs.waiting.pop_front() else { return Ok(()) };
+        let queue = &mut process.jobs.queues[thread];
+        queue.running = None;
+        let Some(job) = queue.waiting.pop_front() else { return Ok(()) };
         let (control, mark) = match job {
             Job::Write(shard, changes) => return Ok(directory.checkpoint(shard).write(&changes)?),
-            Job::Drop(_) => return Ok(()),
+            Job::Drop(..) => return Ok(()),
             Job::Commit(shard, meta) => {
                 directory.checkpoint(shard).commit(&meta)?;
                 let log = directory.log(shard);

@@ -1,5 +1,5 @@
-//! The thread that reads the rows which state machines have left in their checkpoints. Entries wait for it, so it does
-//! nothing else.
+//! The threads that read the rows which state machines have left in their checkpoints. Entries wait for them, so they
+//! do nothing else.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 
 use base::ShardId;
 use base::machine::StateMachine;
-use replica::FetchJob;
+use replica::{FetchJob, ShardThreads};
 use storage::checkpoint::RowReader;
 
 use crate::driver::inbox::{Control, Inbox};
@@ -19,32 +19,41 @@ enum Request<S> {
     Replace(ShardId, Box<dyn RowReader>),
 }
 
-/// The queue of fetches from the loop. Each state machine has at most one in it.
-pub(crate) struct Fetches<S>(Sender<Request<S>>);
+/// The queues of fetches from the loop. Each state machine has at most one fetch in them.
+pub(crate) struct Fetches<S> {
+    threads: ShardThreads,
+    queues: Vec<Sender<Request<S>>>,
+}
 
 impl<S: StateMachine> Fetches<S> {
-    /// Starts the thread. It ends when the value is dropped.
+    /// Starts the threads. They end when the value is dropped.
     pub(crate) fn start(
+        threads: ShardThreads,
         readers: BTreeMap<ShardId, Box<dyn RowReader>>,
-        inbox: Arc<Inbox<S>>,
-    ) -> std::io::Result<(Fetches<S>, JoinHandle<()>)> {
-        let (sender, requests) = channel();
-        let thread = std::thread::Builder::new().name("codeq-fetch".into());
-        Ok((Fetches(sender), thread.spawn(move || run(readers, &requests, &inbox))?))
+        inbox: &Arc<Inbox<S>>,
+    ) -> std::io::Result<(Fetches<S>, Vec<JoinHandle<()>>)> {
+        let (mut queues, mut handles) = (Vec::new(), Vec::new());
+        for readers in threads.split(readers) {
+            let ((sender, requests), inbox) = (channel(), inbox.clone());
+            let thread = std::thread::Builder::new().name("codeq-fetch".into());
+            handles.push(thread.spawn(move || run(readers, &requests, &inbox))?);
+            queues.push(sender);
+        }
+        Ok((Fetches { threads, queues }, handles))
     }
 
     pub(crate) fn queue(&self, job: FetchJob<S>) {
-        self.send(Request::Fetch(job));
+        self.send(job.shard, Request::Fetch(job));
     }
 
     /// Lets the later fetches of a shard read its new checkpoint.
     pub(crate) fn replace(&self, shard: ShardId, reader: Box<dyn RowReader>) {
-        self.send(Request::Replace(shard, reader));
+        self.send(shard, Request::Replace(shard, reader));
     }
 
-    fn send(&self, request: Request<S>) {
+    fn send(&self, shard: ShardId, request: Request<S>) {
         // If the thread has ended, the next turn notices it.
-        let _ = self.0.send(request);
+        let _ = self.queues[self.threads.of(shard)].send(request);
     }
 }
 

@@ -3,7 +3,7 @@
 //! - Writing: `writer` performs the loop's jobs, and `reclaiming` returns free pages between them. `on_demand` asks for
 //!   a checkpoint at once.
 //! - Reading: `reads` has the methods of the handle. They use the threads in `rows` and `scans`, each with its own
-//!   `readers`. The thread in `fetches` reads for the state machines.
+//!   `readers`. The threads in `fetches` read for the state machines.
 //! - Verifying: `scrub` reads all rows in the background. Every thread records what it finds in `damage`.
 
 pub(crate) mod damage;

@@ -1,6 +1,7 @@
 //! Decides when the checkpoints return unused disk space: in short steps between the jobs of their thread.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::{Millis, ShardId};
@@ -20,12 +21,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a step that has left work. It leaves the disk to the syncs of the log.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
 
-/// Returns unused space of all shards.
+/// Returns unused space of the shards of one thread.
+#[derive(Clone)]
 pub(crate) struct Reclaimer {
     clock: Clock,
     period: Millis,
     /// Whether the disk has little free space. Space then returns at once.
-    is_low: Box<dyn Fn() -> bool + Send>,
+    is_low: Arc<dyn Fn() -> bool + Send + Sync>,
     /// The shard with which the search continues, and when.
     next: ShardId,
     due: Instant,
@@ -34,7 +36,7 @@ pub(crate) struct Reclaimer {
 }
 
 impl Reclaimer {
-    pub(crate) fn new(config: &NodeConfig, is_low: Box<dyn Fn() -> bool + Send>) -> Reclaimer {
+    pub(crate) fn new(config: &NodeConfig, is_low: Arc<dyn Fn() -> bool + Send + Sync>) -> Reclaimer {
         Reclaimer {
             clock: config.clock.clone(),
             period: UNUSED_MIN.max(Millis(config.checkpoint_interval.0.saturating_mul(2))),

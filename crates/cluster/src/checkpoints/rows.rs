@@ -1,4 +1,4 @@
-//! The thread that reads single rows of checkpoints for clients, because ended tasks are not kept in memory.
+//! The threads that read single rows of checkpoints for clients, because ended tasks are not kept in memory.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use base::ShardId;
 use base::rows::TableId;
 use parking_lot::Mutex;
+use replica::ShardThreads;
 use storage::StorageError;
 use storage::checkpoint::{RowReader, StoredRow};
 use tokio::sync::oneshot;
@@ -24,15 +25,21 @@ struct RowRequest {
     reply: oneshot::Sender<Result<Option<(TableId, StoredRow)>, RowsUnavailable>>,
 }
 
-/// Requests that may wait; more are refused.
+/// Requests that may wait for one thread; more are refused.
 const WANTED_MAX: usize = 10_000;
 
-/// The queue of requests for rows.
-#[derive(Clone)]
-pub(crate) struct Rows {
+/// The input of one thread.
+struct RowQueue {
     sender: SyncSender<Option<RowRequest>>,
     /// New readers for replaced checkpoints.
     replaced: Arc<Mutex<Vec<(ShardId, Box<dyn RowReader>)>>>,
+}
+
+/// The queues of requests for rows.
+#[derive(Clone)]
+pub(crate) struct Rows {
+    threads: ShardThreads,
+    queues: Arc<[RowQueue]>,
     /// The directory of the checkpoints; `None`: in memory.
     folder: Option<PathBuf>,
     fail: OnFailure,
@@ -40,27 +47,35 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
-    /// Starts the thread. It ends when all clones are dropped. `folder`: the directory of the checkpoints.
+    /// Starts the threads. They end when all clones are dropped. `folder`: the directory of the checkpoints.
     pub(crate) fn start(
+        threads: ShardThreads,
         readers: BTreeMap<ShardId, Box<dyn RowReader>>,
         folder: Option<PathBuf>,
         fail: OnFailure,
         scans: Scans,
     ) -> std::io::Result<Rows> {
-        let (sender, receiver) = sync_channel(WANTED_MAX);
-        let replaced = Arc::new(Mutex::new(Vec::new()));
-        let replacements = replaced.clone();
-        let failed = fail.clone();
-        let thread = std::thread::Builder::new().name("codeq-rows".into());
-        thread.spawn(move || run(readers, &receiver, &replacements, &*failed))?;
-        Ok(Rows { sender, replaced, folder, fail, scans })
+        let start = |readers| {
+            let (sender, receiver) = sync_channel(WANTED_MAX);
+            let replaced = Arc::new(Mutex::new(Vec::new()));
+            let (replacements, failed) = (replaced.clone(), fail.clone());
+            let thread = std::thread::Builder::new().name("codeq-rows".into());
+            thread.spawn(move || run(readers, &receiver, &replacements, &*failed))?;
+            Ok(RowQueue { sender, replaced })
+        };
+        let queues = threads.split(readers).into_iter().map(start).collect::<std::io::Result<_>>()?;
+        Ok(Rows { threads, queues, folder, fail, scans })
+    }
+
+    fn queue(&self, shard: ShardId) -> &RowQueue {
+        &self.queues[self.threads.of(shard)]
     }
 
     /// Reads a shard's rows from its new checkpoint from now on.
     pub(crate) fn replace(&self, shard: ShardId, [single, quick, slow]: [Box<dyn RowReader>; 3]) {
-        self.replaced.lock().push((shard, single));
+        self.queue(shard).replaced.lock().push((shard, single));
         // The old file keeps its space until the thread wakes and closes it. With a full queue, it is awake.
-        let _ = self.sender.try_send(None);
+        let _ = self.queue(shard).sender.try_send(None);
         self.scans.replace(shard, quick, slow);
     }
 
@@ -78,11 +93,10 @@ impl Rows {
         key: i64,
     ) -> Result<Option<(TableId, StoredRow)>, RowsUnavailable> {
         let (reply, answer) = oneshot::channel();
-        self.sender.try_send(Some(RowRequest { shard, tables: tables.to_vec(), key, reply })).map_err(|refused| {
-            match refused {
-                TrySendError::Full(_) => RowsUnavailable::Overloaded,
-                TrySendError::Disconnected(_) => RowsUnavailable::NotRunning,
-            }
+        let request = RowRequest { shard, tables: tables.to_vec(), key, reply };
+        self.queue(shard).sender.try_send(Some(request)).map_err(|refused| match refused {
+            TrySendError::Full(_) => RowsUnavailable::Overloaded,
+            TrySendError::Disconnected(_) => RowsUnavailable::NotRunning,
         })?;
         answer.await.unwrap_or(Err(RowsUnavailable::NotRunning))
     }

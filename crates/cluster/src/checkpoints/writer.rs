@@ -1,16 +1,17 @@
-//! The thread that writes checkpoints, loads snapshots, creates log files, drops old data and returns disk space: slow
+//! The threads that write checkpoints, load snapshots, create log files, drop old data and return disk space: slow
 //! work that the loop must not wait for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use base::ShardId;
 use base::machine::StateMachine;
 use replica::node::JOBS_MAX;
-use replica::{Job, Jobs, NodeControl, transfer};
+use replica::{Job, Jobs, NodeControl, ShardThreads, transfer};
 use storage::StorageError;
 use storage::checkpoint::Checkpoint;
 
@@ -20,46 +21,55 @@ use crate::checkpoints::readers::{readers, retry_while_locked};
 use crate::checkpoints::reclaiming::Reclaimer;
 use crate::driver::inbox::{Control, Inbox, Saved};
 
-/// The queue of jobs from the loop.
+/// The queues of jobs from the loop.
 pub(crate) struct CheckpointJobs {
-    sender: Sender<Job>,
-    /// Number of jobs in the queue.
-    waiting: Arc<AtomicUsize>,
+    threads: ShardThreads,
+    /// For each thread, its queue and the number of jobs in it.
+    queues: Vec<(Sender<Job>, Arc<AtomicUsize>)>,
 }
 
 impl CheckpointJobs {
-    /// Starts the thread. It ends when the value is dropped.
+    /// Starts the threads. They end when the value is dropped.
     pub(crate) fn start<S: StateMachine>(
+        threads: ShardThreads,
         checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
-        inbox: Arc<Inbox<S>>,
-        damage: Arc<Damage>,
-        reclaimer: Reclaimer,
-    ) -> std::io::Result<(CheckpointJobs, std::thread::JoinHandle<()>)> {
-        let (sender, receiver) = channel();
-        let waiting = Arc::new(AtomicUsize::new(0));
-        let counted = waiting.clone();
-        let thread = std::thread::Builder::new().name("codeq-checkpoint".into()).spawn(move || {
-            if let Err(failure) = run(checkpoints, &receiver, &counted, &inbox, &damage, reclaimer) {
-                inbox.control(Control::Failed(failure));
-            }
-        })?;
-        Ok((CheckpointJobs { sender, waiting }, thread))
+        inbox: &Arc<Inbox<S>>,
+        damage: &Arc<Damage>,
+        reclaimer: &Reclaimer,
+    ) -> std::io::Result<(CheckpointJobs, Vec<JoinHandle<()>>)> {
+        let (mut queues, mut handles) = (Vec::new(), Vec::new());
+        for checkpoints in threads.split(checkpoints) {
+            let (sender, receiver) = channel();
+            let waiting = Arc::new(AtomicUsize::new(0));
+            queues.push((sender, waiting.clone()));
+            let (inbox, damage, reclaimer) = (inbox.clone(), damage.clone(), reclaimer.clone());
+            handles.push(std::thread::Builder::new().name("codeq-checkpoint".into()).spawn(move || {
+                if let Err(failure) = run(checkpoints, &receiver, &waiting, &inbox, &damage, reclaimer) {
+                    inbox.control(Control::Failed(failure));
+                }
+            })?);
+        }
+        Ok((CheckpointJobs { threads, queues }, handles))
     }
 
-    fn send(&self, job: Job) -> Result<(), Job> {
-        self.waiting.fetch_add(1, Ordering::SeqCst);
-        self.sender.send(job).map_err(|SendError(job)| job)
+    fn send(&self, job: Job, waiting_max: usize) -> Result<(), Job> {
+        let (sender, waiting) = &self.queues[self.threads.of(job.shard())];
+        if waiting.load(Ordering::SeqCst) >= waiting_max {
+            return Err(job);
+        }
+        waiting.fetch_add(1, Ordering::SeqCst);
+        sender.send(job).map_err(|SendError(job)| job)
     }
 }
 
 impl Jobs for CheckpointJobs {
     fn try_queue(&mut self, job: Job) -> Result<(), Job> {
-        if self.waiting.load(Ordering::SeqCst) < JOBS_MAX { self.send(job) } else { Err(job) }
+        self.send(job, JOBS_MAX)
     }
 
     fn queue(&mut self, job: Job) {
         // The thread has ended: the job is dropped, and the reason is on its way to the loop.
-        let _ = self.send(job);
+        let _ = self.send(job, usize::MAX);
     }
 }
 
@@ -124,7 +134,7 @@ fn run<S: StateMachine>(
                 let readers = readers(&**checkpoint)?;
                 inbox.control(Control::Restored(swap.shard, Box::new(machine), Box::new(members), readers));
             }
-            Job::Drop(garbage) => drop(garbage),
+            Job::Drop(_, garbage) => drop(garbage),
             Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job()?)),
         }
     }

@@ -3,11 +3,12 @@
 //! Each turn takes the queued requests, runs the replica, passes its writes to the thread of the log, and sends the
 //! replies. It waits for nothing else. The writes of the turns during a sync share the next one.
 //!
-//! Other threads reach the loop through its `inbox`.
+//! The `pool` runs the steps of busy shards beside it. Other threads reach the loop through its `inbox`.
 
 mod illness;
 pub(crate) mod inbox;
 mod log;
+mod pool;
 mod recall;
 mod reporting;
 mod spills;
@@ -31,7 +32,7 @@ use replica::node::Done;
 use replica::recall::Recall;
 use replica::{
     Event, FetchResult, Halt, Installed, LogJob, LogWriter, Logged, Members, Message, Node, NodeControl, Now,
-    RestoreStep, Role, RunnerConfig, Transition,
+    RestoreStep, Role, RunnerConfig, ShardThreads, Transition,
 };
 use storage::StorageError;
 use storage::checkpoint::RowReader;
@@ -47,6 +48,7 @@ use crate::checkpoints::scrub::Scrub;
 use crate::checkpoints::writer::CheckpointJobs;
 use crate::config::{Data, Durability, LoopHooks, NodeConfig, Observe};
 use crate::driver::inbox::{Control, Saved};
+use crate::driver::pool::Pool;
 use crate::driver::recall::{ReceivedRecalls, refuse_requests};
 use crate::errors::NodeError;
 use crate::events::counts::Candidacies;
@@ -113,6 +115,7 @@ pub(crate) struct Driver<S: StateMachine> {
     /// When the node that runs the current restore last reported.
     restore_heard: Mono,
     node: Node<S, ReplyTo<S>>,
+    pool: Pool<S>,
     background: CheckpointJobs,
     fetches: Fetches<S>,
     spills: Sender<(ShardId, SpillJob)>,
@@ -120,7 +123,7 @@ pub(crate) struct Driver<S: StateMachine> {
     /// When the job of the log in progress began.
     logging_since: Option<Instant>,
     /// The threads of the log, of the checkpoints, of the fetches and of the spills.
-    threads: [JoinHandle<()>; 4],
+    threads: Vec<JoinHandle<()>>,
     /// Entries proposed here and not committed yet, by shard, with the time of the proposal.
     proposed: BTreeMap<ShardId, VecDeque<(Index, Instant)>>,
     /// Replies of this turn by lane.
@@ -175,7 +178,8 @@ impl<S: StateMachine> Driver<S> {
         state.checkpoints.set_snapshots(snapshots);
         let now = state.clock.now();
         let leads_first = fresh && founding.is_some_and(|founding| founding.first == identity.node);
-        let node = Node::new(node_config(&config, identity.incarnation.0), now, shards, leads_first)
+        let threads = state.shard_threads;
+        let node = Node::new(node_config(&config, identity.incarnation.0, threads), now, shards, leads_first)
             .map_err(|(shard, lost)| lost_log(folder, shard, lost))?;
         let failed =
             |cause| NodeError::Storage(StorageError::Failed { doing: "start", file: "a thread".into(), cause });
@@ -187,18 +191,18 @@ impl<S: StateMachine> Driver<S> {
             }
         });
         let [fetching, single, quick, slow] = readers;
-        let (fetches, fetch_thread) = Fetches::start(fetching, state.inbox.clone()).map_err(failed)?;
+        let (fetches, fetch_threads) = Fetches::start(threads, fetching, &state.inbox).map_err(failed)?;
         let (spills, spill_thread) = spills::start(folder.map(Path::to_owned), state.inbox.clone()).map_err(failed)?;
         let scans = Scans::start(quick, slow, &fail, &state.checkpoints.damage).map_err(failed)?;
-        let rows = Rows::start(single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
+        let rows = Rows::start(threads, single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
         *state.checkpoints.rows.lock() = Some(rows);
         let watched = state.clone();
-        let is_low = Box::new(move || watched.health.alarms.is_raised(AlarmKind::SpaceLow));
+        let is_low = Arc::new(move || watched.health.alarms.is_raised(AlarmKind::SpaceLow));
         let reclaimer = Reclaimer::new(&config, is_low);
         state.counters.on_logged(&wal.stats());
         let (log, log_thread) = log::start(LogWriter::new(wal), state.inbox.clone()).map_err(failed)?;
-        let (background, checkpoint_thread) =
-            CheckpointJobs::start(checkpoints, state.inbox.clone(), state.checkpoints.damage.clone(), reclaimer)
+        let (background, checkpoint_threads) =
+            CheckpointJobs::start(threads, checkpoints, &state.inbox, &state.checkpoints.damage, &reclaimer)
                 .map_err(failed)?;
         let scrub = Scrub::start(state.clone(), state.checkpoints.scrub_interval).map_err(failed)?;
         let mut driver = Driver {
@@ -209,12 +213,13 @@ impl<S: StateMachine> Driver<S> {
             observe,
             restore_heard: now.mono,
             node,
+            pool: Pool::start(threads).map_err(failed)?,
             background,
             fetches,
             spills,
             log,
             logging_since: None,
-            threads: [log_thread, checkpoint_thread, fetch_thread, spill_thread],
+            threads: [log_thread, spill_thread].into_iter().chain(checkpoint_threads).chain(fetch_threads).collect(),
             proposed: BTreeMap::new(),
             replies: Vec::new(),
             leader_since: BTreeMap::new(),
@@ -263,7 +268,7 @@ impl<S: StateMachine> Driver<S> {
             config, state, prepare, observe, node, background, fetches, spills, log, threads, incomplete, ..
         } = driver;
         drop((fetches, spills, scrub, node, background, log));
-        let ended = threads.map(JoinHandle::join);
+        let ended: Vec<_> = threads.into_iter().map(JoinHandle::join).collect();
         let failure = state.inbox.end_of_loop();
         // Whatever else has failed then is a consequence.
         incomplete.map_or(Ok(()), |incomplete| Err(NodeError::Storage(incomplete)))?;
@@ -294,14 +299,9 @@ impl<S: StateMachine> Driver<S> {
             self.take_messages(now);
             self.take_requests(now);
             self.lead(now);
-            let seeds = || {
-                let mut seed = [0; 16];
-                getrandom::fill(&mut seed).expect("the operating system has random numbers");
-                seed
-            };
             let begun = Instant::now();
             let applied_before = self.node.runner.replica.applied_entries();
-            let begun_turn = self.node.runner.begin(now, seeds, &mut self.background);
+            let begun_turn = self.node.runner.begin(now, &mut self.pool, &mut self.background);
             begun_turn.map_err(|halt| match halt {
                 Halt::Fault(fault) => NodeError::Fault(fault),
                 Halt::Lost(shard, lost) => lost_log(self.folder.as_deref(), shard, lost),
@@ -321,7 +321,7 @@ impl<S: StateMachine> Driver<S> {
             // A node that leads nothing stops after one round of checkpoints. If it waited for a checkpoint of all
             // entries, a constant stream of new ones would keep it from stopping.
             let saves_last = self.stopping && (self.leads() || !self.node.runner.has_saved_since_stop());
-            self.node.runner.checkpoint(now, saves_last, &mut self.background);
+            self.node.runner.checkpoint(now, saves_last, &mut self.pool, &mut self.background);
             if self.last_led.is_some() && self.leads() {
                 self.last_led = Some(Instant::now());
             }
@@ -779,7 +779,7 @@ impl<S: StateMachine> Driver<S> {
     }
 }
 
-fn node_config(config: &NodeConfig, id: u64) -> replica::node::NodeConfig {
+fn node_config(config: &NodeConfig, id: u64, threads: ShardThreads) -> replica::node::NodeConfig {
     replica::node::NodeConfig {
         id,
         seed: getrandom::u64().expect("the operating system has random numbers"),
@@ -792,6 +792,7 @@ fn node_config(config: &NodeConfig, id: u64) -> replica::node::NodeConfig {
         trailing_bytes: config.trailing_log_bytes,
         spill_bytes_max: if matches!(config.data, Data::Memory) { 0 } else { base::limits::SPILL_BYTES_MAX },
         runner: RunnerConfig {
+            threads,
             checkpoint_interval: config.checkpoint_interval,
             checkpoint_log_bytes: config.checkpoint_log_bytes,
             buffered: match config.durability {

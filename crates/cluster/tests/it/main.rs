@@ -14,6 +14,7 @@ mod readiness;
 mod register;
 mod restoring;
 mod story;
+mod threads;
 mod three_nodes;
 mod time;
 mod tokens;

@@ -32,6 +32,8 @@ pub struct Settings {
     pub node: NodeConfig,
     /// Time between the starts of two passes of the scrub. 0 disables it.
     pub scrub_interval: Millis,
+    /// Number of threads of each kind for the shards. `None`: the number of cores.
+    pub shard_threads: Option<usize>,
     /// A cluster secret that other nodes may prove instead of this node's own.
     pub accepted_secret: Option<Arc<[u8]>>,
     /// Queue policy.

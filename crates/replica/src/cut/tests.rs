@@ -9,6 +9,7 @@ use base::{Index, ScheduleTime, Stamps, Term};
 use consensus::Message;
 
 use super::*;
+use crate::step::InOrder;
 use crate::time::WallClocks;
 use crate::{Event, Member, Members, Operations, ReplicaConfig, RestoreShard};
 
@@ -149,7 +150,7 @@ impl Cluster {
         loop {
             for replica in &mut self.replicas {
                 let mut fx = Effects::default();
-                replica.poll(NOW, || [0; 16], &mut fx).expect("all operations are known");
+                replica.poll(NOW, &mut InOrder(|| [0; 16]), &mut fx).expect("all operations are known");
                 self.under_way.extend(fx.messages);
                 self.under_way.extend(replica.on_synced(fx.after_sync));
             }

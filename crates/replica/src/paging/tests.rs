@@ -10,6 +10,7 @@ use base::{Stamps, Term};
 
 use super::*;
 use crate::fetch::FetchWatch;
+use crate::step::InOrder;
 use crate::time::WallClocks;
 use crate::{
     Client, Effects, Event, Freshness, Member, Members, Now, Operations, Replica, ReplicaConfig, Reply, RestoreShard,
@@ -174,7 +175,7 @@ impl Single {
     fn advance(&mut self, time: Millis) {
         self.now.mono = self.now.mono + time;
         let sleeps = (0..20).any(|_| {
-            self.replica.poll(self.now, || [0; 16], &mut self.fx).expect("all operations are known");
+            self.replica.poll(self.now, &mut InOrder(|| [0; 16]), &mut self.fx).expect("all operations are known");
             self.replica.on_synced(std::mem::take(&mut self.fx.after_sync));
             !self.replica.has_work(self.now)
         });
@@ -298,7 +299,7 @@ fn the_fetch_of_a_replaced_machine_is_dropped() {
 fn a_fetch_hangs_while_it_reads_nothing() {
     let mut node = Single::new();
     let mut watch = FetchWatch::default();
-    let mut ticks = |node: &Single| [(); 3].map(|()| watch.tick(node.replica.fetch_steps()));
+    let mut ticks = |node: &Single| [(); 3].map(|()| watch.tick(node.replica.fetch_steps(|_| true)));
     assert_eq!(ticks(&node), [0, 0, 0]);
     node.ask(1);
     assert_eq!(ticks(&node), [0, 1, 2]);

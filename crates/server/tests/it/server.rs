@@ -128,6 +128,7 @@ pub(crate) fn settings() -> Settings {
             dialect: Dialect::Native,
             trusts_role_header: false,
         },
+        shard_threads: Some(2),
         scrub_interval: Millis::from_secs(6 * 3600),
         accepted_secret: None,
         join_timeout: None,
