@@ -13,6 +13,7 @@ pub mod backlog;
 mod cap;
 pub mod cluster;
 mod connections;
+pub mod control_group;
 mod disks;
 pub mod faults;
 mod features;

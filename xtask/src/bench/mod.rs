@@ -15,9 +15,11 @@ mod paging;
 mod pairs;
 mod peers;
 mod probe;
+mod quotas;
 mod redrive;
 mod sections;
 mod setup;
+mod shards;
 mod slow_disks;
 mod three;
 
@@ -96,14 +98,15 @@ enum Section {
     Three,
     /// Compare reads at a follower with reads at the leader.
     FollowerReads,
-    /// Compare four shards with one.
+    /// Compare four shards with one, with and without a processor quota for each thread. Requires root.
     Shards,
 }
 
 /// The sections of `docs/benchmarks.md`.
-const PAGE: [Section; 10] = [
+const PAGE: [Section; 11] = [
     Section::Peers,
     Section::Three,
+    Section::Shards,
     Section::Failover,
     Section::SlowDisks,
     Section::Memory,
@@ -153,7 +156,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
             Section::Dashboards => dashboards::dashboards(&bench)?,
             Section::Three => three::against_one(&bench)?,
             Section::FollowerReads => three::follower_reads(&bench)?,
-            Section::Shards => sections::shards(&bench)?,
+            Section::Shards => shards::shards(&bench)?,
         };
         println!("\n{}", table.trim_end());
     }

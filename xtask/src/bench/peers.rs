@@ -31,7 +31,8 @@ const VERSIONS: [(&str, &str); 4] = [
 ];
 
 /// The systems whose rates are divided, with their number of nodes and the title of the row.
-const RATIOS: [(&str, &str, u8, &str); 2] = [
+const RATIOS: [(&str, &str, u8, &str); 3] = [
+    ("codeq", "asynq", 1, "HTTP, one task in a request ÷ asynq, one node"),
     ("codeq-sdk", "redis-streams-batch", 1, "Rust SDK ÷ Redis Streams in batches, one node"),
     ("codeq-sdk", "nats-async", 3, "Rust SDK ÷ NATS JetStream, asynchronous, three nodes"),
 ];
@@ -52,8 +53,9 @@ struct System {
     nodes: &'static [u8],
 }
 
-const SYSTEMS: [System; 10] = [
+const SYSTEMS: [System; 11] = [
     System { name: "codeq", title: "codeq, HTTP", at_once: "1", nodes: &[1, 3] },
+    System { name: "asynq", title: "asynq on Redis", at_once: "1", nodes: &[1] },
     System { name: "redis-streams", title: "Redis Streams", at_once: "1", nodes: &[1] },
     System { name: "beanstalkd", title: "beanstalkd", at_once: "1", nodes: &[1] },
     System { name: "codeq-streams", title: "codeq, gRPC streams", at_once: "100", nodes: &[1, 3] },

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::{Client, Server};
+use harness::Client;
 
 use crate::bench::load::{Figures, Load};
 use crate::bench::setup::{Bench, WAITING_PAYLOAD_BYTES, note};
@@ -66,37 +66,6 @@ pub(super) fn table(bench: &Bench) -> Result<String> {
 fn latencies(figures: &Figures, kind: &str) -> Result<String> {
     let at = |at: &str| figures.millis(kind, at);
     Ok(format!("{:.2} / {:.2} / {:.2}", at("p50")?, at("p99")?, at("p999")?))
-}
-
-/// Compares one node with four shards and one node with one shard, with many queues, in alternating runs.
-pub(super) fn shards(bench: &Bench) -> Result<String> {
-    let servers =
-        [("one-shard", "1"), ("four-shards", "4")].map(|(name, shards)| bench.start(name, &["--shards", shards]));
-    let [one, four] = servers;
-    let (one, four) = (one?, four?);
-    let load = Load { commands: 64, connections: 128, duration: bench.duration(CYCLES.duration), ..CYCLES };
-    // A cycle is three operations.
-    let speeds = |server: &Server| -> Result<(f64, f64)> {
-        let figures = load.run(&bench.codeq, &server.url())?;
-        let cycles = figures.cycles_per_second()?;
-        Ok((cycles, figures.syncs_per_operation()? * 3.0 * cycles))
-    };
-    let (ratio, rows) = bench.rounds("shards", PAIRS, |_| {
-        let ((first, first_syncs), (second, syncs)) = (speeds(&one)?, speeds(&four)?);
-        let ratio = second / first;
-        Ok((ratio, format!("{first:.0} | {first_syncs:.0} | {second:.0} | {syncs:.0} | {:.0} %", 100.0 * ratio)))
-    })?;
-    Ok(format!(
-        "### Four shards against one\n\n\
-         One node, {} queues, {} connections, runs of {:?}. Median ratio: **{:.0} %** (target: not slower, and not \
-         more syncs per second).\n\n\
-         | pair | one shard, cycles/s | syncs/s | four shards, cycles/s | syncs/s | ratio \
-         |\n|---|---|---|---|---|---|\n{rows}",
-        load.commands,
-        load.connections,
-        load.duration,
-        100.0 * ratio,
-    ))
 }
 
 /// Measures claims with a thousand and with a million waiting tasks. Each cycle creates and claims one task, so the
