@@ -25,6 +25,8 @@ mod operating_targets;
 mod pgo;
 mod planted;
 mod programs;
+#[cfg(test)]
+mod reference;
 mod repository;
 mod rust;
 mod sdks;
