@@ -32,6 +32,7 @@ mod rust;
 mod sdks;
 mod semver;
 mod sim;
+mod site;
 mod soak;
 mod systemd;
 mod tidy;
@@ -102,6 +103,8 @@ enum Command {
     Systemd(programs::Program),
     /// Run the commands in the documentation, in an isolated network.
     Documents(documents::DocumentsArgs),
+    /// Build the manual as a site in target/site, with the reference of each SDK, and check its links.
+    Site(site::SiteArgs),
     /// Build, install and test the SDK of each language, and run the programs of the manual.
     Sdks(sdks::SdksArgs),
     /// Check the dashboard's sources, and test it in a browser against a real cluster.
@@ -149,6 +152,7 @@ fn main() -> ExitCode {
         Command::Chart(args) => chart::run(&args),
         Command::Systemd(args) => systemd::run(&args),
         Command::Documents(args) => documents::run(&args),
+        Command::Site(args) => site::run(&args),
         Command::Sdks(args) => sdks::run(&args),
         Command::Dashboard(args) => dashboard::run(&args),
         Command::OperatingTargets(args) => operating_targets::run(&args),

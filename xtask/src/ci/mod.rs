@@ -202,7 +202,8 @@ pub(crate) fn shell(command: &str) -> Result<()> {
     Ok(())
 }
 
-fn bash(command: &str) -> Command {
+/// Returns a shell that runs `command` in the root folder, and ends at the first failure.
+pub(crate) fn bash(command: &str) -> Command {
     let mut bash = as_its_user(Command::new("bash"));
     bash.args(["-ec", command]).current_dir(root());
     bash

@@ -143,6 +143,7 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("packages", "cargo xtask image"),
             ("packages", "cargo xtask systemd"),
             ("packages", "cargo xtask chart"),
+            ("packages", "cargo xtask site"),
             ("bench", "cargo xtask operating-targets"),
             ("bench", "cargo xtask bench"),
         ]]),

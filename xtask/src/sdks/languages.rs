@@ -162,7 +162,7 @@ pub(super) const SDKS: &[Sdk] = &[
             (
                 "lint",
                 "cd \"$SDK\"; tools=$OLDPWD/venv/bin
-                folders=(. ../conformance ../../bench/peers/sdks ../../xtask/interop)
+                folders=(. ../conformance ../../bench/peers/sdks ../../xtask/interop ../../xtask/site)
                 $tools/ruff check --config pyproject.toml \"${folders[@]}\"
                 $tools/ruff format --check --config pyproject.toml --exclude '*.md' \"${folders[@]}\"
                 $tools/mypy",

@@ -14,4 +14,4 @@ macro_rules! with_maven {
     };
 }
 
-pub(super) use with_maven;
+pub(crate) use with_maven;

@@ -23,6 +23,7 @@ use crate::programs::{self, Folder, HAPROXY, NGINX, Program, install};
 use crate::repository::{output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
 use crate::sdks::languages::{GUIDES, SDKS, Sdk};
+pub(crate) use crate::sdks::maven::with_maven;
 use crate::sdks::released::Released;
 use crate::sdks::site::{Site, Step, is_set, write_program};
 use crate::upgrade::{LATEST, RELEASES};
@@ -167,7 +168,7 @@ fn choose(languages: &[String], provide: fn(&[(&str, &str)]) -> Result<()>) -> R
 /// Copies the files that git tracks or would add: the SDKs, and the programs that their linters also check.
 fn copy_sdks(folder: &Path) -> Result<()> {
     let list = ["ls-files", "--cached", "--others", "--exclude-standard"];
-    let paths = ["sdks", "package.json", "bench/peers/sdks", "xtask/interop"];
+    let paths = ["sdks", "package.json", "bench/peers/sdks", "xtask/interop", "xtask/site"];
     let listed = output(Command::new("git").args(list).args(paths))?;
     for file in listed.lines() {
         let to = folder.join(file);
@@ -229,6 +230,14 @@ fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources) -> Result<()> {
     let steps = [("build", released_sdk.build), ("conformance", released::SDK_SCENARIOS)];
     let surface = surface.filter(|_| release.version == LATEST.version).map(|script| ("surface", script));
     site.run_steps(&place, steps.into_iter().chain(surface)).map(drop)
+}
+
+/// Installs the compilers and interpreters that the SDKs need, if they are missing.
+///
+/// # Errors
+/// Fails if a package cannot be installed.
+pub(crate) fn install_languages() -> Result<()> {
+    SDKS.iter().try_for_each(|sdk| install(sdk.needs))
 }
 
 /// Runs the workers of all SDKs together, while their issuer rotates keys and fails, and the server restarts.
