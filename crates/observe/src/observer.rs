@@ -4,6 +4,6 @@ use queue::Signal;
 
 /// Receives the signals of applied entries.
 pub trait Observer: Send + Sync {
-    /// Runs on the thread of the shards, so it must do little work and never wait.
+    /// Runs on a thread that applies entries, so it must do little work and never wait.
     fn observe(&self, signals: &[Signal]);
 }

@@ -82,6 +82,14 @@ impl<S: StateMachine, C: Client> Step<S, C> {
         }
     }
 
+    /// Returns the signals of a step that has run. Those that remain become effects of the turn.
+    pub fn signals(&mut self) -> Option<&mut Vec<S::Signal>> {
+        match &mut self.work {
+            Work::Poll { effects, .. } => Some(&mut effects.signals),
+            Work::Collect(_) => None,
+        }
+    }
+
     /// Does the work. `seeds` returns 128 unpredictable bits for each proposed entry.
     pub fn run(&mut self, seeds: &mut impl FnMut() -> [u8; 16]) {
         match &mut self.work {

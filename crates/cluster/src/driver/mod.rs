@@ -46,7 +46,7 @@ use crate::checkpoints::rows::Rows;
 use crate::checkpoints::scans::Scans;
 use crate::checkpoints::scrub::Scrub;
 use crate::checkpoints::writer::CheckpointJobs;
-use crate::config::{Data, Durability, LoopHooks, NodeConfig, Observe};
+use crate::config::{Data, Durability, LoopHooks, NodeConfig, SharedObserver};
 use crate::driver::inbox::{Control, Saved};
 use crate::driver::pool::Pool;
 use crate::driver::recall::{ReceivedRecalls, refuse_requests};
@@ -111,7 +111,7 @@ pub(crate) struct Driver<S: StateMachine> {
     config: NodeConfig,
     state: Arc<State<S>>,
     prepare: Box<dyn Fn(&mut S) + Send>,
-    observe: Observe<S>,
+    observe: Arc<SharedObserver<S>>,
     /// When the node that runs the current restore last reported.
     restore_heard: Mono,
     node: Node<S, ReplyTo<S>>,
@@ -205,6 +205,7 @@ impl<S: StateMachine> Driver<S> {
             CheckpointJobs::start(threads, checkpoints, &state.inbox, &state.checkpoints.damage, &reclaimer)
                 .map_err(failed)?;
         let scrub = Scrub::start(state.clone(), state.checkpoints.scrub_interval).map_err(failed)?;
+        let pool = Pool::start(threads, &observe).map_err(failed)?;
         let mut driver = Driver {
             folder: folder.map(Path::to_owned),
             config,
@@ -213,7 +214,7 @@ impl<S: StateMachine> Driver<S> {
             observe,
             restore_heard: now.mono,
             node,
-            pool: Pool::start(threads).map_err(failed)?,
+            pool,
             background,
             fetches,
             spills,
@@ -568,10 +569,7 @@ impl<S: StateMachine> Driver<S> {
             }
             self.publish(self.stage());
         }
-        if !self.node.runner.effects.signals.is_empty() {
-            (self.observe)(&mut self.node.runner.effects.signals);
-            self.node.runner.effects.signals.clear();
-        }
+        self.observe.take(&mut self.node.runner.effects.signals);
     }
 
     fn hand_out_replies(&mut self) {

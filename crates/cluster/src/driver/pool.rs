@@ -1,9 +1,11 @@
 //! The threads that run the steps of shards beside the loop.
 //!
 //! The loop divides the long steps of a turn among itself and these threads, runs the short ones, and waits for all.
-//! With one long step or none, it wakes no thread.
+//! With one long step or none, it wakes no thread. A thread passes the signals of its steps to the observer itself,
+//! while other threads still apply entries.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -11,6 +13,7 @@ use base::ShardId;
 use base::machine::StateMachine;
 use replica::{Executor, ShardThreads, Step, StepKind};
 
+use crate::config::SharedObserver;
 use crate::requests::replies::ReplyTo;
 
 /// The expected time from which a step is worth two wake-ups.
@@ -44,12 +47,17 @@ pub(super) struct Pool<S: StateMachine> {
 
 impl<S: StateMachine> Pool<S> {
     /// Starts the threads. The loop counts as the first one.
-    pub(super) fn start(threads: ShardThreads) -> std::io::Result<Pool<S>> {
+    pub(super) fn start(threads: ShardThreads, observer: &Arc<SharedObserver<S>>) -> std::io::Result<Pool<S>> {
         let start = |_| {
             let ((to_thread, shares), (to_loop, done)) = (channel::<Share<S>>(), channel());
+            let observer = observer.clone();
             std::thread::Builder::new().name("codeq-apply".into()).spawn(move || {
                 for mut share in shares {
                     run(&mut share);
+                    share
+                        .iter_mut()
+                        .filter_map(|timed| timed.step.signals())
+                        .for_each(|signals| observer.take(signals));
                     // The loop has ended if a step of another thread has panicked.
                     let _ = to_loop.send(share);
                 }

@@ -13,7 +13,7 @@ use storage::disk::{MemoryDisk, RealDisk};
 use storage::identity::DataDir;
 use tokio::sync::oneshot;
 
-use crate::config::{Data, Durability, Hooks, LoopHooks, NodeConfig, PeerConfig, StartOptions};
+use crate::config::{Data, Durability, Hooks, LoopHooks, NodeConfig, PeerConfig, SharedObserver, StartOptions};
 use crate::driver::inbox::Control;
 use crate::driver::{Driver, RestartState, Start};
 use crate::errors::{NodeError, StartError};
@@ -155,7 +155,7 @@ impl<S: StateMachine> Node<S> {
         };
         let handle = Handle::new(state.clone(), identity.clone(), &config, about);
         let (end, ended) = oneshot::channel();
-        let hooks = LoopHooks { prepare, observe };
+        let hooks = LoopHooks { prepare, observe: SharedObserver::new(observe) };
         let run = move || {
             let limits = SpaceLimits { low: config.disk_low, critical: config.disk_critical };
             // Without this thread, the disk is not monitored; everything else works.
