@@ -130,9 +130,10 @@ impl BulkSteps {
             }
         };
         let Some(run) = self.runs.get_mut(&key) else { return false };
+        let sharing = self.shards.of_filter(&plan.filter).len();
         if let Some((at, before)) = run.last_step.take().filter(|_| operation.readmits()) {
             // A step with ordering keys can be longer than the rate allows. Its pause is then longer too.
-            let (limit, pace) = plan.pace(plan.shards(self.shards.count()).len());
+            let (limit, pace) = plan.pace(sharing);
             run.due = at + pace.mul_f64(operation.processed.saturating_sub(before) as f64 / limit as f64);
             if run.due > Instant::now() {
                 return true;
@@ -144,7 +145,7 @@ impl BulkSteps {
             run.due = Instant::now() + AGAIN;
             return true;
         }
-        let (listing, pace) = run.ahead.search(&plan, operation, self.shards.count());
+        let (listing, pace) = run.ahead.search(&plan, operation, sharing);
         let share = self.shards.node().memory_budget().map_or(u64::MAX, |budget| budget / STEP_PART);
         let listing = listing.with_bytes_max(share.min(PAGE_BYTES_MAX as u64) as usize);
         let Some((found, places, reached)) = self.find(shard, listing).await else { return false };

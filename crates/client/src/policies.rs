@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 pub type QueuePolicy = v1::TopicPolicy;
 
 /// The policy of a queue and its version.
-pub type VersionedPolicy = v1::Topic;
+pub type VersionedPolicy = v1::Topic<QueuePolicy>;
 
 /// A [`QueuePolicy`] without rates below one start a minute.
 pub type TopicPolicy = v1::TopicPolicy<TopicLimits>;
 
 /// A [`TopicPolicy`] and its version.
-pub type Topic = v1::Topic<TopicLimits>;
+pub type Topic = v1::Topic<TopicPolicy>;
 
 /// The limits in a [`TopicPolicy`]. An absent field means no limit; the server refuses 0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

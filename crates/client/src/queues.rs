@@ -51,6 +51,9 @@ pub struct QueueStats {
     pub failed_total: u64,
     /// The tasks that have become dead letters so far.
     pub dead_total: u64,
+    /// Whether its tasks are spread over all shards.
+    #[serde(default)]
+    pub spread: bool,
     /// Whether claims skip the queue.
     pub paused: bool,
     /// The reason of the pause. May be empty.

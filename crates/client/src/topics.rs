@@ -55,7 +55,7 @@ impl Client {
         self.read_policy(name).await
     }
 
-    async fn read_policy<L: Limits>(&self, name: &str) -> Result<Option<v1::Topic<L>>, Error> {
+    async fn read_policy<L: Limits>(&self, name: &str) -> Result<Option<v1::Topic<v1::TopicPolicy<L>>>, Error> {
         optional(self.ask(&self.get(&format!("{TOPICS}/{}", path_segment(name)))?).await, Code::TopicNotFound)
     }
 
@@ -126,7 +126,7 @@ impl Client {
         name: &str,
         policy: &v1::TopicPolicy<L>,
         version: Option<u64>,
-    ) -> Result<v1::Topic<L>, Error> {
+    ) -> Result<v1::Topic<v1::TopicPolicy<L>>, Error> {
         // After a lost answer, a call with a version would find the version that it has made itself.
         let repeat = if version.is_some() { Repeat::IfDefinite } else { Repeat::Always };
         let path = format!("{TOPICS}/{}", path_segment(name));
@@ -135,6 +135,16 @@ impl Client {
             call.header(IF_MATCH, HeaderValue::from(version));
         }
         self.ask(&call).await
+    }
+
+    /// Sets the field `spread` in the policy of the queue `name`. `true` spreads the queue over all shards, which
+    /// cannot be undone. `false` keeps a new queue in one shard. [`QueueStats`](crate::QueueStats) shows the result.
+    ///
+    /// # Errors
+    /// See [`Error`]. `policy_invalid` if a limit of the queue needs one shard, or for `false` if it is spread.
+    pub async fn set_queue_spread(&self, name: &str, spread: bool) -> Result<VersionedPolicy, Error> {
+        let (path, change) = (format!("{TOPICS}/{}", path_segment(name)), serde_json::json!({"spread": spread}));
+        self.ask(&self.prepare(Method::PATCH, &path, body(&change), Repeat::Always)?).await
     }
 
     /// Deletes the policy of the queue `name`, if it has one. Its tasks stay, and the settings of the server apply to

@@ -223,6 +223,7 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
         metrics_enabled: values.flag("metrics.enabled"),
         metrics_need_token: values.flag("metrics.requireToken"),
         read_only: values.flag("readOnly"),
+        spreads_queues: values.flag("spreadQueues"),
         metrics_commands_max: values.count("metrics.maxCommands"),
         metrics_by_tenant: values.flag("metrics.tenantLabel"),
         shown: show::list(values),

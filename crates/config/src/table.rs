@@ -466,7 +466,10 @@ pub static SECTIONS: &[Section] = sections! {
         Node "storage.bufferedSyncInterval": Duration(1, 50), Is("50ms"),
             "Maximum time between syncs if storage.durability is buffered";
         Fixed "shards": Int(1, SHARDS_MAX as u64), Is("1"),
-            "Number of shards. Each shard is a Raft group, and each queue belongs to one shard";
+            "Number of shards. Each shard is a Raft group, and a queue belongs to one shard unless it is spread";
+        Node "spreadQueues": Bool, Is("false"),
+            "Spread each new queue over all shards, unless its policy forbids it. A spread queue has no exact order \
+             and no limits on its numbers of tasks, and stays spread";
         Node "shardThreads": Int(1, 256), Computed("number of CPU cores"),
             "Number of shards that can apply entries, write checkpoints and read rows at the same time";
         Node "storage.segmentBytes": Size(MIB, GIB), Is("64MiB"),

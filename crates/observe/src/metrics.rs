@@ -238,6 +238,7 @@ impl Observer for Metrics {
                 Signal::Begun { .. }
                 | Signal::Retried { .. }
                 | Signal::QueueDeleted { .. }
+                | Signal::Spread(_)
                 | Signal::Events(_)
                 | Signal::Stopping(_)
                 | Signal::Traced(_)

@@ -18,6 +18,7 @@
 //! | `features` | bulk operations, callbacks, subscriptions, schedules, batches, the outbox; each has its own state |
 //! | `read` | answers to queries, and lists of tasks from a checkpoint |
 //! | `arrival` | creates or holds the tasks that batches send, which involves a rule and two features |
+//! | `mirror` | copies the policy and the pause of a spread queue to the other shards |
 //! | `reach` | the tasks that an operation can touch, which must be in memory before it is applied |
 //! | `machine` | [`QueueMachine`]: the order of an entry, and the dispatch of operations |
 //!
@@ -60,6 +61,8 @@ mod read;
 
 mod arrival;
 
+mod mirror;
+
 mod reach;
 
 mod machine;
@@ -79,7 +82,7 @@ pub use types::rejection::Rejection;
 pub use types::signal::{Signal, Stopping};
 pub use types::task::{PRIORITIES, Payload, TaskView};
 pub use types::task_state::State;
-pub use types::{id, options, policy, queue_policy};
+pub use types::{id, options, policy, queue_policy, spread};
 
 /// Returns the tables and views of a shard's checkpoint.
 pub fn schema() -> base::rows::Schema {

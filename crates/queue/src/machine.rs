@@ -1,5 +1,7 @@
 //! The state machine of a shard: the order in which an entry is applied, and the dispatch of its operations.
 
+use std::sync::Arc;
+
 use base::channel::{Channels, Delivered};
 use base::codec::Malformed;
 use base::machine::{
@@ -16,6 +18,7 @@ use crate::features::outbox;
 use crate::format::create::{is_creation, plain_creation};
 use crate::format::tables::SCHEMA;
 use crate::format::{codec, outcome_codec, version};
+use crate::mirror;
 use crate::reach::References;
 use crate::read::capacity::{Capacity, NodeLimits};
 use crate::read::query;
@@ -35,6 +38,7 @@ use crate::types::policy::Policy;
 use crate::types::query::{Answer, Query};
 use crate::types::rejection::Rejection;
 use crate::types::signal::Signal;
+use crate::types::spread::QueuePart;
 
 /// The queues of a shard: a deterministic state machine. See the documentation of the crate for the reading order.
 pub struct QueueMachine {
@@ -102,6 +106,11 @@ impl QueueMachine {
         &self.store.ids().epochs
     }
 
+    /// Returns the shard's parts of spread queues. [`Signal::Spread`] reports further ones.
+    pub fn spread_parts(&self) -> impl Iterator<Item = &Arc<QueuePart>> {
+        self.store.parts().all()
+    }
+
     /// Returns what finds the tasks of operations, if some tasks are not in memory.
     fn references(&self) -> Option<References<'_>> {
         let references = References { store: &self.store, schedules: &self.features.schedules };
@@ -160,9 +169,18 @@ impl QueueMachine {
             Op::Delete(op) => delete::delete(store, op, observers),
             Op::Discard(op) => delete::discard(store, op, observers),
 
-            Op::Pause { tenant, command, length, reason, by } => store.pause(tenant, command, *length, reason, by),
-            Op::Resume { tenant, command } => Ok(store.resume(tenant, command)),
-            Op::SetPolicy(op) => policy::set_policy(store, op),
+            Op::Pause { tenant, command, length, reason, by } => {
+                self.mirrored(tenant, command, |store| store.pause(tenant, command, *length, reason, by))
+            }
+            Op::Resume { tenant, command } => self.mirrored(tenant, command, |store| Ok(store.resume(tenant, command))),
+            Op::SetPolicy(op) => self.mirrored(op.tenant, op.command, |store| policy::set_policy(store, op)),
+            Op::SpreadIfNew { tenant, command, shards } => {
+                if policy::spread_if_new(store, tenant, command, *shards) {
+                    mirror::send(store, &mut observers.outbox, tenant, command);
+                }
+                Ok(Outcome::Done)
+            }
+            Op::Mirror(op) => mirror::adopt(store, op),
             Op::LimitTenant { tenant, limits } => store.limit_tenant(tenant, *limits),
             Op::SetQuota { tenant, quota } => {
                 held.on_quota_changed();
@@ -173,7 +191,7 @@ impl QueueMachine {
             }
             Op::DeleteQueue { tenant, command, by } => match store.queue_id(tenant, command) {
                 Some(queue) if held.has_any(queue) => Err(Rejection::QueueHasTasks),
-                _ => store.delete_queue(tenant, command, by),
+                _ => self.mirrored(tenant, command, |store| store.delete_queue(tenant, command, by)),
             },
             Op::Configure(policy) => {
                 store.configure(*policy);
@@ -233,6 +251,18 @@ impl QueueMachine {
         }
     }
 
+    /// Changes a queue, and passes the result to its other parts if it is spread.
+    fn mirrored(
+        &mut self,
+        tenant: &str,
+        command: &str,
+        change: impl FnOnce(&mut TaskStore) -> Result<Outcome, Rejection>,
+    ) -> Result<Outcome, Rejection> {
+        let outcome = change(&mut self.store)?;
+        mirror::send(&self.store, &mut self.features.observers.outbox, tenant, command);
+        Ok(outcome)
+    }
+
     /// Applies an operation that a shard has sent to this one. Shards send only the operations that are named here.
     fn apply_delivered(&mut self, operation: &[u8]) {
         match codec::decode(operation) {
@@ -240,8 +270,8 @@ impl QueueMachine {
                 let Features { held, observers, .. } = &mut self.features;
                 Arrival { store: &mut self.store, held, observers }.receive(&create, operation);
             }
-            Ok(op @ (Op::Cancel { .. } | Op::Batch(_))) => {
-                // The task may have ended, and the batch may be forgotten.
+            Ok(op @ (Op::Cancel { .. } | Op::Batch(_) | Op::Mirror(_) | Op::DeleteQueue { .. })) => {
+                // The task may have ended, the batch may be forgotten, and the queue may have tasks.
                 let _ = self.apply_op(&op);
             }
             _ => {}

@@ -83,7 +83,7 @@ impl References<'_> {
             Op::Schedule(ScheduleOp::Step(step)) => reach.tasks.extend(self.schedules.overlapped(&step).map(live)),
             Op::BulkStep(step) => step.items.iter().for_each(|item| self.add(item, reach)),
             Op::Outbox(OutboxOp::Deliver(delivery)) => delivery.operations.iter().for_each(|op| self.add(op, reach)),
-            Op::Pause { .. } | Op::SetPolicy(_) | Op::DeleteQueue { .. } => reach.closes_queues = true,
+            Op::Pause { .. } | Op::SetPolicy(_) | Op::Mirror(_) | Op::DeleteQueue { .. } => reach.closes_queues = true,
             // A batch changes tasks only through the outbox. Its tasks, and those of schedules, have no unique keys.
             Op::Batch(_)
             | Op::Callback(
@@ -100,6 +100,7 @@ impl References<'_> {
             | Op::BulkStart(_)
             | Op::BulkSetState { .. }
             | Op::Resume { .. }
+            | Op::SpreadIfNew { .. }
             | Op::LimitTenant { .. }
             | Op::SetQuota { .. }
             | Op::SetStorageQuota { .. }

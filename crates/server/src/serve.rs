@@ -28,6 +28,7 @@ use service::epochs::Epochs;
 use service::room::Rooms;
 use service::shards::Shards;
 use service::shared_state::SharedState;
+use service::spread::SpreadQueues;
 use service::webhooks::Webhooks;
 use tokio::sync::Semaphore;
 use transport::{Listener, Threads};
@@ -90,10 +91,14 @@ impl Server {
         let traces = Arc::new(traces);
         let recent = Arc::new(RecentActivity::default());
         let metrics = Arc::new(Metrics::new(settings.metrics_commands_max, settings.metrics_by_tenant));
-        let observers: Vec<Arc<dyn Observer>> =
+        let mut observers: Vec<Arc<dyn Observer>> =
             vec![signals.clone(), feed.clone(), webhooks.clone(), traces.clone(), recent.clone(), metrics.clone()];
         let epochs = Arc::new(Epochs::default());
-        let hooks = hooks(&settings, epochs.clone(), observers);
+        let spread = Arc::new(SpreadQueues::default());
+        if settings.node.shards > 1 {
+            observers.push(spread.clone());
+        }
+        let hooks = hooks(&settings, epochs.clone(), spread.clone(), observers);
         let mut options = cluster::StartOptions::default();
         options.scrub_interval = settings.scrub_interval;
         options.shard_threads = settings.shard_threads;
@@ -106,7 +111,7 @@ impl Server {
         let policy = PolicyWatch::new(settings.policy, metrics.clone());
         let (live, sampler) = Live::new(handle.clone(), recent, recorder, policy);
         let shared = Arc::new(SharedState {
-            shards: Shards::new(handle.clone(), &settings.node, epochs),
+            shards: Shards::new(handle.clone(), &settings.node, epochs, spread),
             settings: settings.clone(),
             webhooks,
             waiting: Arc::default(),
@@ -273,7 +278,12 @@ fn bind_socket(listener: &mut Listener<Protocols>, data: &Data) -> Option<LocalS
 }
 
 /// Returns what the node calls on the thread of the shards.
-fn hooks(settings: &Settings, epochs: Arc<Epochs>, observers: Vec<Arc<dyn Observer>>) -> Hooks<QueueMachine> {
+fn hooks(
+    settings: &Settings,
+    epochs: Arc<Epochs>,
+    spread: Arc<SpreadQueues>,
+    observers: Vec<Arc<dyn Observer>>,
+) -> Hooks<QueueMachine> {
     let Settings { policy, limits, .. } = *settings;
     let payload_bytes = (limits.payload_cache_bytes / usize::from(settings.node.shards)) as u64;
     let batch_bytes = limits.memory_budget.map_or(0, |budget| config::batch_bytes(budget, settings.node.shards.into()));
@@ -297,6 +307,7 @@ fn hooks(settings: &Settings, epochs: Arc<Epochs>, observers: Vec<Arc<dyn Observ
             machine.limit_resident(resident_bytes);
             machine.limit_saves(save_max);
             epochs.set(machine);
+            spread.set(machine);
         }),
         observe: Box::new(move |signals| observers.iter().for_each(|observer| observer.observe(signals))),
         undelivered: Box::new(|reply| match reply {

@@ -8,6 +8,7 @@ use queue::batches::{BatchLimit, BatchLimits};
 use queue::bulk::{OPERATIONS_MAX, operation_text};
 use queue::options::SAVED_BYTES_MAX;
 use queue::schedules::{OF_TENANT_MAX, SCHEDULES_MAX};
+use queue::spread::SPREAD_QUEUES_MAX;
 
 /// Selects the `error` text of a rejection: codeQ's texts differ by route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,6 +201,15 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             let detail = "the tenant has as many producer sessions as a shard stores; reuse clients, or \
                           upgrade all members to 0.5, which forgets idle sessions";
             Problem::new(Code::NoSpace, detail).retry_after(60_000)
+        }
+        Rejection::WrongShard => {
+            let detail = "the queue is being spread, and has not reached all shards of this node; retry the request";
+            Problem::new(Code::Overloaded, detail).retry_after(1000)
+        }
+        Rejection::IsSpread => Problem::new(Code::PolicyInvalid, "a spread queue cannot have this policy"),
+        Rejection::TooManySpread => {
+            let detail = format!("the cluster has spread {SPREAD_QUEUES_MAX} queues, which is the limit; omit spread");
+            Problem::new(Code::PolicyInvalid, detail).field("spread")
         }
         Rejection::TooManyUnsettled => {
             let detail = "the producer session has as many unsettled sequences as a shard stores; raise the floor in \

@@ -57,7 +57,7 @@ impl<'a> Holds<'a> {
             return *known;
         }
         let question = queries::reached_limit(tenant.clone(), command.clone());
-        let answer = self.shards.read(self.shards.of_queue(tenant, command), question, Freshness::STALE).await;
+        let answer = self.shards.read(self.shards.home_of(tenant, command), question, Freshness::STALE).await;
         let limit = answer.ok().and_then(|(_, limit)| limit);
         self.reached.insert(queue, limit);
         limit

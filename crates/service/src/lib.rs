@@ -33,6 +33,7 @@ pub mod operations;
 pub mod queries;
 pub mod reading;
 pub mod shards;
+pub mod spread;
 mod version_gate;
 mod writing;
 

@@ -29,8 +29,8 @@ pub struct MultiSubmit<T> {
 #[derive(Default)]
 struct Part {
     operations: Operations,
-    /// The index of each operation's item.
-    indexes: Vec<usize>,
+    /// The index of each operation's item. `None`: the operation only prepares the next one.
+    indexes: Vec<Option<usize>>,
 }
 
 impl Part {
@@ -43,7 +43,7 @@ impl Part {
                     admitted.operations.push(|bytes| bytes.extend_from_slice(operation));
                     admitted.indexes.push(index);
                 }
-                Err(problem) => refuse(index, problem),
+                Err(problem) => index.into_iter().for_each(|index| refuse(index, problem.clone())),
             }
         }
         admitted
@@ -69,13 +69,28 @@ impl<T> Default for MultiSubmit<T> {
 impl<T> MultiSubmit<T> {
     /// Adds an item that will be submitted to a shard.
     pub fn push(&mut self, shard: ShardId, proposal: &Proposal<'_, T>) {
+        self.append(shard, proposal, Some(self.items.len()));
+        self.items.push(Ok(proposal.outcome_type()));
+    }
+
+    /// Adds an operation that shares the entry of the shard's next item. Its outcome is dropped.
+    pub(crate) fn precede(&mut self, shard: ShardId, proposal: &Proposal<'_, ()>) {
+        self.append(shard, proposal, None);
+    }
+
+    fn append<U>(&mut self, shard: ShardId, proposal: &Proposal<'_, U>, index: Option<usize>) {
         let part = self.by_shard.entry(shard).or_default();
-        if part.operations.len() >= PART_ITEMS_MAX || part.operations.size() >= PART_BYTES_MAX {
+        let is_full = part.operations.len() >= PART_ITEMS_MAX || part.operations.size() >= PART_BYTES_MAX;
+        if is_full && part.indexes.last() != Some(&None) {
             self.full.push((shard, std::mem::take(part)));
         }
         part.operations.push(|bytes| proposal.encode(bytes));
-        part.indexes.push(self.items.len());
-        self.items.push(Ok(proposal.outcome_type()));
+        part.indexes.push(index);
+    }
+
+    /// Returns the index that the next item gets.
+    pub(crate) fn next_index(&self) -> usize {
+        self.items.len()
     }
 
     /// Adds an item that will not be submitted.
@@ -113,7 +128,7 @@ impl<T> MultiSubmit<T> {
                             shortage.get_or_insert_with(|| problem.clone());
                             items[index] = Err(problem);
                         });
-                        if admitted.indexes.is_empty() {
+                        if admitted.indexes.iter().all(Option::is_none) {
                             continue;
                         }
                         (shards.submit_all(shard, admitted.operations, None), admitted.indexes)
@@ -123,11 +138,13 @@ impl<T> MultiSubmit<T> {
                     Ok((position, outcomes)) => {
                         positions.push(position);
                         for (index, outcome) in indexes.into_iter().zip(outcomes) {
-                            replies[index] = Ok((position, outcome));
+                            if let Some(index) = index {
+                                replies[index] = Ok((position, outcome));
+                            }
                         }
                     }
                     Err(why) => {
-                        indexes.into_iter().for_each(|index| replies[index] = Err(why));
+                        indexes.into_iter().flatten().for_each(|index| replies[index] = Err(why));
                         failure = Some(graver(failure, why));
                     }
                 }

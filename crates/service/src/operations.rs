@@ -425,3 +425,8 @@ pub fn conserve(begins: bool) -> Proposal<'static, ()> {
 pub fn allow_paging() -> Proposal<'static, ()> {
     Proposal::new(Op::AllowPaging { head: queue::PAGING_HEAD }, done)
 }
+
+/// Spreads a queue over `shards` shards if it has never had a task.
+pub fn spread_if_new<'a>(tenant: &'a str, command: &'a str, shards: u16) -> Proposal<'a, ()> {
+    Proposal::new(Op::SpreadIfNew { tenant, command, shards }, done)
+}

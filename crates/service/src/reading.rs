@@ -1,10 +1,16 @@
 //! The consistency of reads: what a client requests, and how old the data is that it gets.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use api::{ApiResult, Code, Problem};
 use base::{Index, Millis, Position, ShardId};
 use cluster::Freshness;
+use futures_util::future::try_join_all;
+use queue::outcome::QueueStats;
+use queue::search::Filter;
 
-use crate::queries::Question;
+use crate::queries::{self, Question};
 use crate::room::Reservation;
 use crate::shards::Shards;
 
@@ -125,6 +131,48 @@ impl Reading<'_> {
             all.value.push(answer);
         }
         Ok(all)
+    }
+
+    /// Returns the shards that can have tasks that match `filter`, in the state that the read must reflect.
+    pub(crate) async fn shards_with(&self, filter: &Filter) -> ApiResult<BTreeSet<ShardId>> {
+        let known = self.shards.of_filter(filter);
+        if self.takes_any() || known.len() == usize::from(self.shards.count()) {
+            return Ok(known);
+        }
+        for command in filter.commands.iter().flatten() {
+            if self.read_home(&filter.tenant, command).await?.1.is_spread {
+                return Ok(self.shards.all().collect());
+            }
+        }
+        Ok(known)
+    }
+
+    /// Reads the statistics of a whole queue.
+    pub(crate) async fn queue(&self, tenant: &Arc<str>, command: &str) -> ApiResult<Observed<Box<QueueStats>>> {
+        let (home, stats) = self.read_home(tenant, command).await?;
+        let others = self.shards.all().filter(|shard| stats.is_spread && *shard != home.shard);
+        let reads: Vec<_> =
+            others.map(|shard| self.read(shard, queries::queue(tenant.clone(), command.into()))).collect();
+        let mut whole = self.observed(home, stats)?;
+        for (position, part) in try_join_all(reads).await? {
+            self.include(position, &mut whole)?;
+            whole.value.add(&part);
+        }
+        Ok(whole)
+    }
+
+    /// Reads a queue in its home, and finds out whether it has other parts.
+    async fn read_home(&self, tenant: &Arc<str>, command: &str) -> ApiResult<(Position, Box<QueueStats>)> {
+        let (home, question) = (self.shards.home_of(tenant, command), queries::queue(tenant.clone(), command.into()));
+        let (position, mut stats) = self.read(home, question.clone()).await?;
+        stats.is_spread |= self.shards.spread_queue(tenant, command).is_some();
+        // A client can name the position of a task in another part before this node knows of any.
+        for shard in self.shards.all().filter(|shard| *shard != home && self.index(*shard) > Some(Index(0))) {
+            if !stats.is_spread && self.consistency == Consistency::Stale {
+                stats.is_spread = self.read(shard, question.clone()).await?.1.is_spread;
+            }
+        }
+        Ok((position, stats))
     }
 
     /// Returns a result that was just read at `position`. Fails if it is older than the client allows.

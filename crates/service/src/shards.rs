@@ -1,5 +1,6 @@
 //! The way to the replicated state: which shard has a queue or a task, and typed operations and queries on it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::{ApiResult, Code, Problem};
@@ -8,6 +9,7 @@ use cluster::{Clock, Freshness, Handle, LaneId, NodeConfig, Operations, Stage, U
 use futures_util::future::{Either, FutureExt};
 use queue::admission::Demand;
 use queue::id::shard_of;
+use queue::search::Filter;
 use queue::{Outcome, QueueMachine, Rejection, TaskId, codec};
 
 use crate::admission::{Admission, Refusal};
@@ -15,6 +17,7 @@ use crate::epochs::Epochs;
 use crate::error::{LegacyErrorText, task_not_found, unavailable};
 use crate::operations::Proposal;
 use crate::queries::{self, Question};
+use crate::spread::{SpreadQueue, SpreadQueues};
 use crate::version_gate::VersionGate;
 
 /// A node of the cluster that replicates the queues.
@@ -30,6 +33,7 @@ pub struct Shards {
     /// The lane on which the thread receives its replies together. `None`: each reply wakes it.
     lane: Option<LaneId>,
     epochs: Arc<Epochs>,
+    spread: Arc<SpreadQueues>,
     admission: Admission,
     clock: Clock,
     propose_timeout: Millis,
@@ -37,12 +41,13 @@ pub struct Shards {
 
 impl Shards {
     /// Returns the shards of `node`, which was started with `config`.
-    pub fn new(node: Node, config: &NodeConfig, epochs: Arc<Epochs>) -> Shards {
+    pub fn new(node: Node, config: &NodeConfig, epochs: Arc<Epochs>, spread: Arc<SpreadQueues>) -> Shards {
         Shards {
             admission: Admission::new(node.clone()),
             node,
             lane: None,
             epochs,
+            spread,
             clock: config.clock.clone(),
             propose_timeout: config.propose_timeout,
         }
@@ -93,9 +98,32 @@ impl Shards {
         self.all().filter(|shard| self.node.stage() == Stage::Running && self.node.leader(*shard) == self.node.id())
     }
 
-    /// Returns the shard of a queue.
-    pub fn of_queue(&self, tenant: &str, command: &str) -> ShardId {
+    /// Returns the home of a queue: the shard with its policy, its schedules and, unless it is spread, all its tasks.
+    pub fn home_of(&self, tenant: &str, command: &str) -> ShardId {
         shard_of(tenant, command, self.count())
+    }
+
+    /// Returns the shards with the tasks of a queue, as far as this node has applied their logs.
+    pub fn of_queue(&self, tenant: &str, command: &str) -> impl Iterator<Item = ShardId> + use<> {
+        let ShardId(home) = self.home_of(tenant, command);
+        self.spread_queue(tenant, command).map_or(home..home + 1, |_| 0..self.count()).map(ShardId)
+    }
+
+    /// Like [`Shards::of_queue`], for the queues of a filter.
+    pub fn of_filter(&self, filter: &Filter) -> BTreeSet<ShardId> {
+        match filter.commands.as_ref().filter(|_| !filter.is_of_all()) {
+            Some(commands) => commands.iter().flat_map(|command| self.of_queue(&filter.tenant, command)).collect(),
+            None => self.all().collect(),
+        }
+    }
+
+    /// Returns a queue if this node knows that it is spread.
+    pub(crate) fn spread_queue(&self, tenant: &str, command: &str) -> Option<Arc<SpreadQueue>> {
+        if self.count() == 1 { None } else { self.spread.get(tenant, command) }
+    }
+
+    pub(crate) fn spread_queues(&self) -> &SpreadQueues {
+        &self.spread
     }
 
     /// Returns whether `id` can be the id of a task of this cluster.

@@ -26,6 +26,7 @@ mod quotas;
 mod rules;
 mod schedules;
 mod sessions;
+mod spread;
 mod state;
 mod time;
 
@@ -110,7 +111,7 @@ impl Model {
     pub fn apply(&mut self, call: &Call) -> Answer {
         self.items.clear();
         self.wrong = None;
-        self.apply_one(call).unwrap_or_else(Answer::Rejected)
+        self.apply_one(call).inspect(|_| self.mirror_change(call)).unwrap_or_else(Answer::Rejected)
     }
 
     fn apply_one(&mut self, call: &Call) -> Result<Answer, Rejection> {
@@ -136,6 +137,8 @@ impl Model {
             Call::SetPolicy { tenant, command, rules, version } => {
                 self.rule((*tenant, *command), rules.as_deref(), *version)
             }
+            Call::SpreadIfNew { tenant, command, shards } => Ok(self.spread_if_new((*tenant, *command), *shards)),
+            Call::Mirror(mirror) => self.adopt_mirror(mirror),
             Call::LimitTenant { tenant, rules } => Ok(self.limit(*tenant, rules)),
             Call::SetQuota { tenant, tasks, bytes } => Ok(self.set_quota(*tenant, [*tasks, *bytes])),
             Call::DeleteQueue { tenant, command } => self.delete_queue((*tenant, *command)),
@@ -573,6 +576,7 @@ impl Model {
     fn create(&mut self, create: &Create) -> Result<Answer, Rejection> {
         let queue = (create.tenant, create.command);
         self.open(queue);
+        self.check_shard(create)?;
         if let Some(answer) = self.answer_of_session(create) {
             return answer;
         }

@@ -247,6 +247,7 @@ fn is_the_servers(call: &[u8]) -> bool {
             | Call::Conserve(_)
             | Call::SetStorageQuota
             | Call::AllowPaging
+            | Call::SpreadIfNew { .. }
             | Call::Declare
             | Call::ForgetSessions { .. }
             | Call::BulkStep(_)

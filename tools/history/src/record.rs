@@ -371,6 +371,17 @@ pub enum Call {
     SetStorageQuota,
     /// Let replicas keep tasks only on disk. No answer depends on it, and there is no `op` line.
     AllowPaging,
+    /// Spread a queue that has never had a task. There is no `op` line.
+    SpreadIfNew {
+        /// The tenant.
+        tenant: Name,
+        /// The queue.
+        command: Name,
+        /// The number of shards.
+        shards: u16,
+    },
+    /// Copy the state of a spread queue from its home. Only a delivery contains it.
+    Mirror(Box<Mirror>),
     /// Decide which list of schedules an owner may set. It changes no schedule, and there is no `op` line.
     Declare,
     /// Remove the producer sessions that have been idle longest. There is no `op` line.
@@ -803,11 +814,38 @@ pub struct Create {
     pub options: Options,
 }
 
+/// How the tasks of a queue are divided among the shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Spread {
+    /// The shard with the policy and the keys.
+    pub home: u16,
+    /// The number of shards.
+    pub shards: u16,
+    /// The highest [`SessionKey::id`] and the highest sequence that stay in the home.
+    pub last_key: ([u64; 2], u64),
+}
+
+/// The state of a spread queue in its home.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Mirror {
+    /// The tenant and the name of the queue.
+    pub queue: (Name, Name),
+    /// The division of its tasks.
+    pub spread: Spread,
+    /// Its policy.
+    pub rules: Option<QueuePolicy>,
+    /// The remaining time of its pause in ms, and the reason.
+    pub pause: Option<(Option<u64>, Digest)>,
+}
+
 /// The key of a creation in a producer session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SessionKey {
     /// The session.
     pub session: Name,
+    /// The upper and the lower half of its id, which selects the shards in a spread queue.
+    #[serde(default)]
+    pub id: [u64; 2],
     /// The number of the creation.
     pub sequence: u64,
     /// The lowest sequence that the producer may still send.
@@ -1363,6 +1401,10 @@ pub enum Rejection {
     },
     /// The sequence is below the floor of its producer session.
     SequenceSettled,
+    /// The key of the task belongs to another shard of its spread queue.
+    WrongShard,
+    /// A spread queue cannot have the policy.
+    IsSpread,
     /// The task has not ended.
     NotEnded,
     /// The task has ended again, or its record has changed, since it was read.
@@ -1555,6 +1597,8 @@ pub struct Policy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QueuePolicy {
+    /// The number of shards over which the queue is spread. 0: it must not be spread.
+    pub spread: Option<u16>,
     /// The priorities of new tasks. Empty: all.
     pub tiers: Vec<u8>,
     /// Default and limit for the attempts of new tasks.

@@ -131,6 +131,8 @@ fn task_of(call: &Call) -> Option<Task> {
         | Call::Conserve(_)
         | Call::SetStorageQuota
         | Call::AllowPaging
+        | Call::SpreadIfNew { .. }
+        | Call::Mirror(_)
         | Call::Declare
         | Call::ForgetSessions { .. }
         | Call::Stats { .. }

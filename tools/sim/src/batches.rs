@@ -82,6 +82,10 @@ impl World {
             self.reach("batch-report-parked");
             self.wake_batch(n, id);
         }
+        self.run_outbox(n, shard);
+    }
+
+    pub(crate) fn run_outbox(&mut self, n: usize, shard: ShardId) {
         for Dispatch { to, operation, confirmation } in self.process(n).dispatches(shard) {
             self.propose(n, to, &operation, move |world, response| {
                 if outcome_of(response) == Some(Outcome::Done) {

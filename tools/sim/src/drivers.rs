@@ -35,6 +35,11 @@ pub(crate) const DUTIES: &[Duty] = &[
     Duty { is_enabled: |options| options.pressure > 0, interval: 300_000, perform: World::run_pressure },
     Duty { is_enabled: |options| options.upgrade_ms > 0, interval: 5_000_000, perform: World::run_upgraded },
     Duty { is_enabled: Options::has_paging, interval: 1_000_000, perform: World::run_paging },
+    Duty {
+        is_enabled: |options| options.has_spread() && options.batches == 0,
+        interval: 100_000,
+        perform: World::run_outbox,
+    },
 ];
 
 /// Delay after a failed try of a callback, and the last try.
@@ -98,7 +103,8 @@ impl World {
         };
         let plan = self.names.plans[&id].clone();
         let epoch = self.nodes[n].epoch;
-        let (mut listing, pace) = ahead.search(&plan, &operation, self.options.shards as u16);
+        let sharing = if plan.filter.commands.is_some() { 1 } else { self.options.shards as usize };
+        let (mut listing, pace) = ahead.search(&plan, &operation, sharing);
         let pace = pace.as_micros() as u64 + 1;
         // Sometimes a search has no time and continues later.
         let has_time = !self.rng.one_in(8);

@@ -69,9 +69,10 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     refused-memory refused-disk refused-quota left-out pressure-repeat pressure-drained conserving overdue-leader \
     overdue-follower overdue-waits K30-key K30-barred K30-room K30-delayed batch-upgraded batch-held batch-rerun \
     batch-skipped batch-superseded batch-recognised evicted entry-waited query-waited paged-start paged-install \
-    fetch-hung fetch-damaged fetch-outdated spill-read K06-threads";
+    fetch-hung fetch-damaged fetch-outdated spill-read spread-task wrong-shard K06-threads";
 
-/// The seeds that once failed. They have `pressure`, an `upgrade`, `paging` and `threads` only if their lines say so.
+/// The seeds that once failed. They have `pressure`, an `upgrade`, `paging`, `threads` and `spread` only if their lines
+/// say so.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
 
 /// Returns these seeds, each with the rest of its line.
@@ -149,6 +150,7 @@ fn options(seed: u64, arguments: &Arguments) -> Options {
             options.upgrade_ms *= u64::from(words.contains("upgrade"));
             options.paging *= u64::from(words.contains("paging"));
             options.threads *= u64::from(words.contains("threads"));
+            options.spread *= u64::from(words.contains("spread"));
         }
         arguments.sets.iter().try_for_each(|set| options.set(set))?;
         Ok(options)

@@ -195,6 +195,8 @@ options! {
     paging: calm 0, drawn 0;
     /// Threads of each kind for the shards. It also has a generator of its own.
     threads: calm 1, drawn 1;
+    /// 1: after the upgrade, queues are spread over the shards. It also has a generator of its own.
+    spread: calm 0, drawn 0;
     /// Probability that a fetch finds its checkpoint damaged.
     bad_rows: calm 0, drawn 2_000, class "bit-flips";
 }
@@ -284,6 +286,7 @@ impl Options {
         };
         options.paging = u64::from(!SplitMix::new(mix_all(&[seed, 6])).one_in(8));
         options.threads = 1 + SplitMix::new(mix_all(&[seed, 20])).below(4);
+        options.spread = u64::from(!SplitMix::new(mix_all(&[seed, 19])).one_in(4));
         Ok(options)
     }
 
@@ -294,6 +297,11 @@ impl Options {
     /// Whether the run has paging, which needs the upgrade.
     pub(crate) fn has_paging(&self) -> bool {
         self.paging > 0 && self.upgrade_ms > 0
+    }
+
+    /// Whether the run spreads queues, which needs the upgrade and several shards.
+    pub(crate) fn has_spread(&self) -> bool {
+        self.spread > 0 && self.upgrade_ms > 0 && self.shards > 1
     }
 
     /// Disables a class of faults.

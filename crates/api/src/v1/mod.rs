@@ -35,4 +35,6 @@ pub use requests::{
     ResultBatchBody, ResultBody, ResultItem, SaveBody, SavedStateChoice, ScheduleBody, ScheduledTask, SignInBody,
     SsoFinishBody, SsoStartBody, SubscribeBody,
 };
-pub use topic::{Limits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};
+pub use topic::{
+    Limits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention, WholePolicy,
+};

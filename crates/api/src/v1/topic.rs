@@ -40,9 +40,9 @@ impl Limits for TopicLimits {}
 
 /// The policy of a queue and its version.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", bound = "L: Limits")]
-#[schemars(deny_unknown_fields, rename = "Topic", bound = "L: Limits + JsonSchema")]
-pub struct Topic<L = TopicLimits> {
+#[serde(rename_all = "camelCase")]
+#[schemars(deny_unknown_fields, rename = "Topic")]
+pub struct Topic<P = WholePolicy> {
     /// The tenant and the name of the queue, separated by a period.
     pub topic_id: String,
     /// The tenant.
@@ -51,7 +51,7 @@ pub struct Topic<L = TopicLimits> {
     #[schemars(pattern(QUEUE_NAME_PATTERN))]
     pub topic_name: String,
     /// The policy.
-    pub policy: TopicPolicy<L>,
+    pub policy: P,
     /// 1 for a new policy, and one more for every change.
     #[schemars(range(min = 1))]
     pub version: u64,
@@ -65,8 +65,21 @@ pub struct Topic<L = TopicLimits> {
 
 /// The policy of a queue. A field that is 0, empty or absent leaves the decision to the settings of the server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields, rename = "TopicPolicy")]
+pub struct WholePolicy {
+    /// The fields that the Rust SDK has released as a type, which cannot grow.
+    #[serde(flatten)]
+    pub rules: TopicPolicy,
+    /// `true` spreads the queue over all shards, which cannot be undone. Its order is then approximate, and its only
+    /// limit can be `maxPayloadBytes`. `false` keeps a new queue in one shard despite the setting `spreadQueues`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread: Option<bool>,
+}
+
+/// The policy of a queue, except `spread`. A field that is 0, empty or absent leaves the decision to the settings.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default, expecting = "an object", bound = "L: Limits")]
-#[schemars(deny_unknown_fields, rename = "TopicPolicy", bound = "L: Limits + JsonSchema")]
+#[schemars(deny_unknown_fields, bound = "L: Limits + JsonSchema")]
 pub struct TopicPolicy<L = TopicLimits> {
     /// The priorities of new tasks, 1 to 10 numbers from 0 to 10. A new task gets the highest one that is not above its
     /// own, or the lowest.

@@ -55,9 +55,12 @@ pub(super) async fn notify(
     Some(has_answered)
 }
 
-/// Returns the number of ready tasks of a queue, or 0 if its shard cannot be read.
+/// Returns the number of ready tasks of a queue in the shards that can be read.
 pub(super) async fn depth(shards: &Shards, tenant: &Arc<str>, command: &Arc<str>) -> u64 {
-    let question = queries::queue(tenant.clone(), command.clone());
-    let read = shards.read(shards.of_queue(tenant, command), question, Freshness::STALE).await;
-    read.map_or(0, |(_, queue)| queue.depth.ready_total())
+    let mut ready = 0;
+    for shard in shards.of_queue(tenant, command) {
+        let read = shards.read(shard, queries::queue(tenant.clone(), command.clone()), Freshness::STALE).await;
+        ready += read.map_or(0, |(_, queue)| queue.depth.ready_total());
+    }
+    ready
 }

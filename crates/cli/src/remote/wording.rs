@@ -32,7 +32,7 @@ const CONDITIONS: [FieldFlag; 22] = [
 ];
 
 /// Fields of the policy of a queue and of the limits of a tenant, by their whole paths.
-const POLICY: [FieldFlag; 30] = [
+const POLICY: [FieldFlag; 31] = [
     ("priorityTiers", "--priority-tiers", ""),
     ("maxAttempts", "--max-attempts", ""),
     ("deadLetterTopicRef", "--dead-letter-label", ""),
@@ -46,6 +46,7 @@ const POLICY: [FieldFlag; 30] = [
     ("lease.defaultSeconds", "--lease", ""),
     ("lease.minSeconds", "--lease-min", ""),
     ("lease.maxSeconds", "--lease-max", ""),
+    ("spread", "--spread", ""),
     ("maxRunSeconds", "--max-run", ""),
     ("idempotencyWindowSeconds", "--idempotency-window", ""),
     ("limits.maxPending", "--max-pending", ""),

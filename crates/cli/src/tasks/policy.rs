@@ -4,6 +4,7 @@ use std::num::NonZero;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::Code;
 use api::v1::Topic;
 use clap::{Args, Subcommand};
 use client::{AnyRequest, Client, QueuePolicy, path_segment};
@@ -146,6 +147,10 @@ pub(crate) struct SetArgs {
     /// Time that idempotency keys remain bound, at least 1m.
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration)]
     idempotency_window: Option<Duration>,
+    /// Spread the queue over all shards, without exact order. This cannot be undone. `false` keeps a new queue in one
+    /// shard.
+    #[arg(long, value_name = "true|false", hide_possible_values = true)]
+    spread: Option<bool>,
     #[command(flatten)]
     target: PolicyArgs,
 }
@@ -180,10 +185,14 @@ impl PolicyArgs {
 async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
     let target = &args.target;
     warn_if_similar(&client, &target.name).await;
-    let known = client.queue_policy(&target.name).await?;
+    let known: Option<Topic> = match client.send(AnyRequest::get(&target.path())).await {
+        Err(error) if error.is(Code::TopicNotFound) => None,
+        response => Some(response?.json()?),
+    };
     let version = known.as_ref().map_or(0, |known| known.version);
     let mut policy = known.map(|known| known.policy).unwrap_or_default();
-    args.apply(&mut policy)?;
+    args.apply(&mut policy.rules)?;
+    policy.spread = args.spread.or(policy.spread);
     let body = serde_json::to_vec(&policy).map_err(anyhow::Error::from)?;
     // With the version, a change that someone else makes at the same time is not lost.
     let request = AnyRequest::put(&target.path()).body(body).header("if-match", &version.to_string());
@@ -194,7 +203,7 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
     let header =
         ["QUEUE", "VERSION", "IN FLIGHT", "RATE", "IN FLIGHT/KEY", "RATE/KEY", "CONSUMERS", "PENDING", "ATTEMPTS"];
     let row = |Topic { topic_name, version, policy, .. }: &Topic| {
-        let limits = &policy.limits;
+        let limits = &policy.rules.limits;
         cells![
             topic_name,
             version,
@@ -202,9 +211,9 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
             rate_cell(limits.claims_per_minute, limits.claim_interval_seconds),
             limits.max_in_flight_per_key,
             rate_cell(limits.claims_per_minute_per_key, limits.claim_interval_seconds_per_key),
-            NonZero::new(policy.max_consumers),
+            NonZero::new(policy.rules.max_consumers),
             limits.max_pending,
-            NonZero::new(policy.max_attempts),
+            NonZero::new(policy.rules.max_attempts),
         ]
     };
     let query = vec![("prefix", args.prefix.clone())];

@@ -237,7 +237,11 @@ fn work_off(addr: &str, command: &str) {
     }
 }
 
-/// Saves a backup into each file while clients create chains and complete their tasks.
+/// A queue that is spread over all shards.
+const SPREAD: &str = "wide";
+
+/// Saves a backup into each file while clients create chains and complete their tasks. They also create tasks in
+/// [`SPREAD`], and pause and resume it.
 fn save_under_load(addrs: &[String], files: &[String]) {
     let is_done = AtomicBool::new(false);
     let chains = AtomicU64::new(0);
@@ -246,6 +250,11 @@ fn save_under_load(addrs: &[String], files: &[String]) {
             scope.spawn(|| {
                 while !is_done.load(Ordering::Relaxed) {
                     create_chain(addr);
+                    let task = format!(r#"{{"command":"{SPREAD}","payload":1}}"#);
+                    assert_eq!(ask(addr, TASKS, Some(&task)).status, 202);
+                    for change in ["pause", "resume"] {
+                        assert_eq!(ask(addr, &format!("/v1/codeq/queues/{SPREAD}/{change}"), Some("{}")).status, 200);
+                    }
                     STEPS.iter().for_each(|command| work_off(addr, command));
                     chains.fetch_add(1, Ordering::Relaxed);
                 }
@@ -268,8 +277,9 @@ fn save_under_load(addrs: &[String], files: &[String]) {
 /// queue.
 fn check_chains_after_restores(addrs: &[String], folder: &Path) {
     let files: Vec<String> = (0..3).map(|number| shown(&folder.join(format!("backup-{number}.tar")))).collect();
-    save_under_load(addrs, &files);
     let addr = &addrs[0];
+    succeed(&["queue", "policy", "set", SPREAD, "--spread", "true", "--endpoints", addr]);
+    save_under_load(addrs, &files);
     for file in &files {
         succeed(&["snapshot", "restore", file, "--yes", "--endpoints", addr]);
         addrs.iter().for_each(|addr| ready(addr));
@@ -281,6 +291,10 @@ fn check_chains_after_restores(addrs: &[String], folder: &Path) {
                 |queue: &serde_json::Value| queue["enqueuedTotal"] == *batches && queue["completedTotal"] == *batches;
             (batches.is_u64() && queues.iter().all(is_even)).then_some(())
         });
+        succeed(&["queue", "resume", SPREAD, "--endpoints", addr]);
+        work_off(addr, SPREAD);
+        let queue = ask(addr, &format!("/v1/codeq/queues/{SPREAD}"), None).json();
+        assert!(queue["spread"] == true && queue["completedTotal"] == queue["enqueuedTotal"], "{queue}");
     }
 }
 

@@ -1,6 +1,9 @@
 //! Clusters of real processes: formation from settings, and operation while a node is down.
 
+use std::collections::BTreeSet;
+
 use nix::sys::signal::Signal;
+use serde_json::{Value, json};
 
 use crate::process::{Answer, Codeq, End, eventually, free_ports, ready, request, run};
 
@@ -39,7 +42,8 @@ impl Three {
             ("PORT", self.http[place].to_string()),
             ("LOG_LEVEL", "warn".into()),
             ("PERSISTENCE_PROVIDER", "pebble".into()),
-            ("PERSISTENCE_CONFIG", format!(r#"{{"path": "{path}", "numShards": 2, "fsyncOnCommit": true}}"#)),
+            ("PERSISTENCE_CONFIG", format!(r#"{{"path": "{path}", "numShards": 4, "fsyncOnCommit": true}}"#)),
+            ("CODEQ_SPREAD_QUEUES", "true".into()),
             ("RAFT_ENABLED", "true".into()),
             ("RAFT_MUX_ENABLED", "true".into()),
             ("RAFT_SELF_ID", NAMES[place].into()),
@@ -125,6 +129,56 @@ fn codeq_s_environment_makes_three_nodes_of_which_one_may_die() {
         let End { status, output } = node.end();
         assert_eq!(status, Some(0), "{output}");
         assert!(!output.contains("\"level\":\"error\""), "{output}");
+    }
+}
+
+/// Goal: with `numShards: 4`, the tasks of one queue are in four groups, and a worker completes them all although a
+/// leader is killed.
+#[test]
+fn the_tasks_of_one_queue_are_in_four_groups() {
+    let mut three = Three::begin();
+    let mut open = BTreeSet::new();
+    eventually("each group has tasks", || {
+        open.insert(three.create(open.len() % 3, &format!("codeq-session:{:032x}:1:1", open.len())));
+        (open.iter().map(|id| id.split('-').nth(2)).collect::<BTreeSet<_>>().len() == 4).then_some(())
+    });
+    let (count, leader) = (open.len(), three.leader(0));
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    assert!(open.remove(&three.claim_and_complete(others)));
+    three.nodes[leader].take().expect("it runs").stop(Signal::SIGKILL);
+    let queue = |place| three.ask(place, "/v1/codeq/queues/greet", None);
+    eventually("each group has a leader", || others.iter().all(|place| queue(*place).status == 200).then_some(()));
+    while !open.is_empty() {
+        assert!(open.remove(&three.claim_and_complete(others)));
+    }
+    assert_eq!(queue(others[0]).json()["completedTotal"], count);
+}
+
+/// Goal: each node ranks the shards of a claim by priority, whether it leads them or not, and no queue starves.
+#[test]
+fn claims_at_every_node_respect_priorities_across_shards() {
+    const QUEUES: [&str; 6] = ["mail", "report", "video", "image", "invoice", "search"];
+    let three = Three::begin();
+    let create = |command: &str, priority: u8, key: &str, count: usize| {
+        // The keys keep each queue in its home.
+        let task = |n| json!({"command": command, "priority": priority, "idempotencyKey": format!("{key}-{n}")});
+        let body = json!({"tasks": Vec::from_iter((0..count).map(task))}).to_string();
+        assert_eq!(three.ask(0, &format!("{TASKS}/batch"), Some(&body)).status, 200);
+    };
+    let claim = |place: usize, body: &Value| {
+        // A node ranks by its own replicas, which this read brings up to date.
+        assert_eq!(three.ask(place, "/v1/codeq/queues?consistency=linearizable", None).status, 200);
+        let task = three.ask(place, &format!("{TASKS}/claim"), Some(&body.to_string())).json();
+        task["command"].as_str().unwrap_or_else(|| panic!("nothing was claimed: {task}")).to_owned()
+    };
+    QUEUES.iter().for_each(|command| create(command, 0, "backlog", 60));
+    for place in 0..3 {
+        for command in QUEUES {
+            create(command, 9, &format!("urgent-{place}"), 1);
+            assert_eq!(claim(place, &json!({"commands": QUEUES, "order": "priority"})), command);
+        }
+        let served: BTreeSet<String> = (0..30).map(|_| claim(place, &json!({}))).collect();
+        assert_eq!(served.len(), QUEUES.len(), "{served:?}");
     }
 }
 

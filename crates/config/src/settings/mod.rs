@@ -38,6 +38,8 @@ pub struct Settings {
     pub accepted_secret: Option<Arc<[u8]>>,
     /// Queue policy.
     pub policy: Policy,
+    /// Whether this node spreads a queue over all shards when it receives its first task.
+    pub spreads_queues: bool,
     /// HTTP listener.
     pub http: HttpSettings,
     /// Time after which a node that has not joined a cluster exits.

@@ -70,7 +70,7 @@ impl PendingCreations {
                     let span = is_traced.then(|| traces.create(&mut create.options, create.command)).flatten();
                     self.spans.extend(span.map(|span| (self.accepted.len(), span)));
                     let own_values = OwnValues::of(&create);
-                    self.creations.push(grpc.creator.shard_of(&create), create);
+                    grpc.creator.add(&mut self.creations, create);
                     Some(own_values)
                 }
                 Err(problem) => {

@@ -54,7 +54,7 @@ async fn create(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> Ap
     let task = NewTask { request_key: key.as_deref(), ..NewTask::of_body(&body, &call.warnings)? };
     let create = creator.check(call.caller(), task, &trace_context(call))?;
     creator.check_running()?;
-    redirects.check(call, [creator.shard_of(&create)])?;
+    redirects.check(call, creator.shards_of(&create))?;
     let (position, result) = creator.create(call.caller(), &create).await?;
     Ok(created(&create, position, &result, &call.warnings))
 }
@@ -96,7 +96,7 @@ async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Cal
         });
         creates.push(checked.as_ref().ok().cloned());
         match checked {
-            Ok(create) => creations.push(creator.shard_of(&create), create),
+            Ok(create) => creator.add(&mut creations, create),
             // As in codeQ, a token that is bound to another queue creates none of the tasks.
             Err(problem) if problem.code == Code::EventTypeNotAllowed => return Err(problem),
             Err(problem) => creations.refuse(problem.map_field(&format!("tasks[{index}]"))),

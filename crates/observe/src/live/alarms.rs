@@ -86,11 +86,7 @@ mod tests {
             depth: Depth::default(),
             totals: Totals::default(),
             oldest_ready: Some(ScheduleTime(1_000)),
-            next_due: None,
-            consumers: 0,
-            policy: None,
-            pause: None,
-            updated_at: ScheduleTime(0),
+            ..QueueStats::default()
         };
         let mut watch = AlarmState::new(5_000);
         let kinds = |watch: &mut AlarmState, stats: &QueueStats, died: u64, now: u64| {

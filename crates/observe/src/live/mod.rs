@@ -7,6 +7,7 @@
 //! Reading order: [`queues`], [`series`], [`alarms`], [`policy`].
 
 pub mod alarms;
+mod parts;
 pub mod policy;
 pub mod queues;
 pub mod series;
@@ -266,7 +267,7 @@ impl Figures {
             self.since.insert(shard, next);
             if !has_more {
                 if is_listing {
-                    self.queues.end_listing(shard);
+                    self.queues.end_listing(shard, self.now);
                 }
                 return;
             }

@@ -9,6 +9,7 @@ use queue::outcome::{QueueStats, Totals};
 
 use crate::activity::{Backlog, Subject};
 use crate::live::alarms::{Alarm, AlarmState};
+use crate::live::parts::{Part, Parts};
 
 /// Maximum number of queues in the copy. Empty queues leave it to make room.
 const QUEUES_MAX: usize = 100_000;
@@ -304,6 +305,7 @@ pub struct Listed {
 pub struct Queues {
     tenants: BTreeMap<Arc<str>, OfTenant>,
     len: usize,
+    parts: Parts,
     /// Shards with queues that did not fit into the copy.
     overfull: BTreeSet<ShardId>,
     /// A queue with tasks did not fit since the last tick.
@@ -355,8 +357,11 @@ impl Queues {
     }
 
     /// Ends a complete listing: queues that it did not contain no longer exist.
-    pub(crate) fn end_listing(&mut self, shard: ShardId) {
+    pub(crate) fn end_listing(&mut self, shard: ShardId, now: u64) {
         let listing = self.listings.get(&shard).copied().unwrap_or_default();
+        for sum in self.parts.end_listing(shard, listing) {
+            self.adopt(sum, true, now);
+        }
         self.retain(|queue| queue.shard != shard || queue.listing == listing);
     }
 
@@ -364,6 +369,21 @@ impl Queues {
     /// than the copy.
     pub fn take(&mut self, shard: ShardId, stats: QueueStats, is_listing: bool, now: u64) {
         let listing = self.listings.get(&shard).copied().unwrap_or_default();
+        let part = Part { shard, listing, stats };
+        if !self.parts.wants(&part.stats) {
+            return self.adopt(part, is_listing, now);
+        }
+        let totals = part.stats.totals;
+        let (sum, is_new) = self.parts.put(part);
+        let known = self.tenants.get_mut(&sum.stats.tenant).and_then(|own| own.queues.get_mut(&sum.stats.command));
+        if let Some(known) = known.filter(|known| is_listing && is_new && known.stats.is_spread) {
+            // The past of a part is not activity of the current point.
+            known.pointed.add(&totals);
+        }
+        self.adopt(sum, is_listing, now);
+    }
+
+    fn adopt(&mut self, Part { shard, listing, stats }: Part, is_listing: bool, now: u64) {
         let tenant = self.tenants.entry(stats.tenant.clone()).or_default();
         let tasks = tasks_of(&stats);
         let tasks_before = match tenant.queues.get_mut(&stats.command) {
@@ -511,11 +531,7 @@ mod tests {
             depth,
             totals: Totals { created, ..Totals::default() },
             oldest_ready: (ready > 0).then_some(ScheduleTime(created)),
-            next_due: None,
-            consumers: 0,
-            policy: None,
-            pause: None,
-            updated_at: ScheduleTime(0),
+            ..QueueStats::default()
         }
     }
 
@@ -529,7 +545,7 @@ mod tests {
         let mut queues = Queues::default();
         queues.begin_listing(SHARD);
         queues.take(SHARD, stats("old", 5, 1_000), true, 0);
-        queues.end_listing(SHARD);
+        queues.end_listing(SHARD, 0);
         queues.take(SHARD, stats("old", 3, 1_002), false, 0);
         queues.take(SHARD, stats("new", 7, 9), false, 0);
         queues.take(SHARD, stats("empty", 0, 9), false, 0);
@@ -542,9 +558,26 @@ mod tests {
         // A backup without the new queues was restored.
         queues.begin_listing(SHARD);
         queues.take(SHARD, stats("old", 1, 900), true, 0);
-        queues.end_listing(SHARD);
+        queues.end_listing(SHARD, 0);
         let tenant = queues.tenant("acme").expect("it has queues");
         assert_eq!((tenant.tasks[0], tenant.len()), (1, 1));
+    }
+
+    /// Goal: a spread queue is one queue, whose past is no activity, and which lasts as long as one of its parts.
+    #[test]
+    fn parts_add_up() {
+        let (mut queues, shards) = (Queues::default(), [SHARD, ShardId(1)]);
+        let mail = |queues: &Queues| Some(queues.tenant("acme")?.queue("mail")?.row());
+        for shard in shards {
+            queues.take(shard, QueueStats { is_spread: true, ..stats("mail", 5, 1_000) }, true, 0);
+        }
+        queues.look(1, 0, true);
+        assert_eq!(mail(&queues).map(|row| (row.ready, row.rates)), Some((10, [0, 0])));
+        for (shard, left) in shards.into_iter().zip([Some(5), None]) {
+            queues.begin_listing(shard);
+            queues.end_listing(shard, 0);
+            assert_eq!(mail(&queues).map(|row| row.ready), left);
+        }
     }
 
     /// Goal: each order puts the right queue first, pages continue after a place, and equal lists are evaluated once a

@@ -1,8 +1,6 @@
 //! Encodes operations for the log. Old logs must remain readable, so kinds and fields keep their numbers and meanings.
 //! `testdata/golden/operations.hex` contains an example of each.
 
-use std::sync::Arc;
-
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, ScheduleTime};
 
@@ -11,6 +9,7 @@ use crate::format::batches::list;
 use crate::format::bulk::{put_start, put_step, start, step, step_with_notes};
 use crate::format::create::{CREATE, CREATE_WITH_OPTIONS, encode_creation, put_ready_at, read_creation, ready_at};
 use crate::format::fields::{flag, millis, put_millis};
+use crate::format::policy::{put_queue_policy, queue_policy};
 use crate::types::batches::BatchOp;
 use crate::types::bulk::{BulkStart, BulkState, BulkStep};
 use crate::types::callbacks::CallbackOp;
@@ -19,8 +18,9 @@ use crate::types::op::{Amend, Claim, ClaimOrder, Delete, Discard, Edit, Op, Redr
 use crate::types::outbox::OutboxOp;
 use crate::types::owners::{Declare, SetOwned};
 use crate::types::policy::Policy;
-use crate::types::queue_policy::{QueuePolicy, Quota, Rate, TenantLimits};
+use crate::types::queue_policy::{Quota, Rate, TenantLimits};
 use crate::types::schedules::ScheduleOp;
+use crate::types::spread::Mirror;
 use crate::types::subscriptions::SubscriptionOp;
 
 // The kinds 1 and 19 are creations. The kinds 4 to 7, 32, 33, 35 and 36 end an attempt.
@@ -68,6 +68,8 @@ const REWRITE: u8 = 57;
 const CHECKED_BULK_START: u8 = 58;
 const BULK_STEP_WITH_NOTES: u8 = 59;
 const ALLOW_PAGING: u8 = 60;
+const SPREAD_IF_NEW: u8 = 61;
+const MIRROR: u8 = 62;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -193,7 +195,7 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(SET_POLICY);
             bytes.put_bytes(set.tenant.as_bytes());
             bytes.put_bytes(set.command.as_bytes());
-            bytes.put_bytes(set.policy.as_ref().map(|policy| policy.to_json()).unwrap_or_default().as_bytes());
+            put_queue_policy(set.policy.as_deref(), bytes);
             bytes.put_option(set.version);
             bytes.put_bytes(set.by.as_bytes());
         }
@@ -249,6 +251,16 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
         Op::AllowPaging { head } => {
             bytes.put_u8(ALLOW_PAGING);
             bytes.put_varint(u64::from(*head));
+        }
+        Op::SpreadIfNew { tenant, command, shards } => {
+            bytes.put_u8(SPREAD_IF_NEW);
+            bytes.put_bytes(tenant.as_bytes());
+            bytes.put_bytes(command.as_bytes());
+            bytes.put_varint(u64::from(*shards));
+        }
+        Op::Mirror(mirror) => {
+            bytes.put_u8(MIRROR);
+            mirror.encode(bytes);
         }
         Op::Conserve(begins) => bytes.extend([CONSERVE, u8::from(*begins)]),
         Op::SetStorageQuota { tenant, bytes: most } => {
@@ -341,10 +353,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         SET_POLICY => Op::SetPolicy(SetPolicy {
             tenant: r.text()?,
             command: r.text()?,
-            policy: match r.text()? {
-                "" => None,
-                json => Some(Arc::new(QueuePolicy::from_json(json)?)),
-            },
+            policy: queue_policy(r)?,
             version: r.option()?,
             by: r.text()?,
         }),
@@ -371,6 +380,8 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         CONFIGURE => Op::Configure(Policy::decode(r)?),
         POSTPONE_DELETION => Op::PostponeDeletion(Millis(r.varint()?)),
         ALLOW_PAGING => Op::AllowPaging { head: r.narrow()? },
+        SPREAD_IF_NEW => Op::SpreadIfNew { tenant: r.text()?, command: r.text()?, shards: r.narrow()? },
+        MIRROR => Op::Mirror(Mirror::decode(r)?),
         CONSERVE => Op::Conserve(*[false, true].get(usize::from(r.u8()?)).ok_or(Malformed)?),
         SET_STORAGE_QUOTA => Op::SetStorageQuota { tenant: r.text()?, bytes: r.option()? },
         RESET_TIME => Op::ResetTime,

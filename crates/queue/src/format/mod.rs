@@ -26,6 +26,7 @@ pub(crate) mod policy;
 pub mod record;
 pub(crate) mod schedules;
 pub(crate) mod shard_row;
+pub(crate) mod spread;
 pub(crate) mod subscriptions;
 pub(crate) mod tables;
 pub mod version;

@@ -78,6 +78,9 @@ const SEQUENCE_SETTLED: u8 = 60;
 const TOO_MANY_SESSIONS: u8 = 61;
 const TOO_MANY_UNSETTLED: u8 = 62;
 const STORAGE_QUOTA: u8 = 63;
+const WRONG_SHARD: u8 = 64;
+const IS_SPREAD: u8 = 65;
+const TOO_MANY_SPREAD: u8 = 66;
 
 /// Appends the encoded `outcome` to `bytes`.
 pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
@@ -285,6 +288,9 @@ fn put_rejection(rejection: &Rejection, bytes: &mut Vec<u8>) {
         Rejection::SequenceSettled => bytes.put_u8(SEQUENCE_SETTLED),
         Rejection::TooManySessions => bytes.put_u8(TOO_MANY_SESSIONS),
         Rejection::TooManyUnsettled => bytes.put_u8(TOO_MANY_UNSETTLED),
+        Rejection::WrongShard => bytes.put_u8(WRONG_SHARD),
+        Rejection::IsSpread => bytes.put_u8(IS_SPREAD),
+        Rejection::TooManySpread => bytes.put_u8(TOO_MANY_SPREAD),
     }
 }
 
@@ -330,6 +336,9 @@ fn rejection(r: &mut Reader<'_>) -> Result<Rejection, Malformed> {
         SEQUENCE_SETTLED => Rejection::SequenceSettled,
         TOO_MANY_SESSIONS => Rejection::TooManySessions,
         TOO_MANY_UNSETTLED => Rejection::TooManyUnsettled,
+        WRONG_SHARD => Rejection::WrongShard,
+        IS_SPREAD => Rejection::IsSpread,
+        TOO_MANY_SPREAD => Rejection::TooManySpread,
         _ => return Err(Malformed),
     })
 }

@@ -1,10 +1,13 @@
-//! The bytes of the cluster-wide settings, in the log and in the checkpoint.
+//! The bytes of the cluster-wide settings and of the policies of queues, in the log and in the checkpoint.
+
+use std::sync::Arc;
 
 use base::Millis;
 use base::codec::{Malformed, Reader, Write};
 
 use crate::types::backoff::{Backoff, BackoffPolicy};
 use crate::types::policy::{HISTORY_ENTRIES_MAX, LeaseBounds, Policy, Retention};
+use crate::types::queue_policy::QueuePolicy;
 
 impl Policy {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -40,6 +43,18 @@ impl Policy {
             error_bytes_max: reader.narrow()?,
             history_entries_max: if reader.is_empty() { HISTORY_ENTRIES_MAX } else { reader.narrow()? },
         })
+    }
+}
+
+/// Appends the policy of a queue, or its absence.
+pub(crate) fn put_queue_policy(policy: Option<&QueuePolicy>, bytes: &mut Vec<u8>) {
+    bytes.put_bytes(policy.map(QueuePolicy::to_json).unwrap_or_default().as_bytes());
+}
+
+pub(crate) fn queue_policy(r: &mut Reader<'_>) -> Result<Option<Arc<QueuePolicy>>, Malformed> {
+    match r.text()? {
+        "" => Ok(None),
+        json => Ok(Some(Arc::new(QueuePolicy::from_json(json)?))),
     }
 }
 

@@ -41,6 +41,7 @@ pub(crate) const BATCH_PAGES: TableId = 25;
 pub(crate) const USAGE: TableId = 27;
 pub(crate) const SCHEDULE_OWNERS: TableId = 28;
 pub(crate) const HELD_TASKS: TableId = 29;
+pub(crate) const SPREAD_QUEUES: TableId = 30;
 
 /// The columns of a table. `NULL` behind the type marks a column that was added in a later version.
 macro_rules! columns {
@@ -272,6 +273,12 @@ pub(crate) const TABLES: &[Table] = &[
             queue INTEGER NULL, batch BLOB NULL, number INTEGER NULL, held_by TEXT NULL, task BLOB NULL,
         },
         indexes: &[RowIndex { name: "part", group: &["batch", "number"], order: None, present: None }],
+    },
+    Table {
+        name: "spread_queues",
+        sliced: false,
+        columns: columns! { tenant TEXT NULL, command TEXT NULL, spread BLOB NULL },
+        indexes: &[],
     },
 ];
 

@@ -73,6 +73,8 @@ impl Op<'_> {
             | Op::ResetTime
             | Op::Conserve(_)
             | Op::AllowPaging { .. }
+            | Op::SpreadIfNew { .. }
+            | Op::Mirror(_)
             | Op::SetStorageQuota { .. }
             | Op::Declare(_)
             | Op::Readmit(_)
@@ -212,6 +214,7 @@ impl QueuePolicy {
             idempotency_window: _,
             limits,
             fairness_weights: _,
+            spread,
         } = self;
         let QueueLimits {
             pending: _,
@@ -222,7 +225,8 @@ impl QueuePolicy {
             in_flight_per_key: _,
             rate_per_key,
         } = limits;
-        [rate, rate_per_key].into_iter().flatten().map(|rate| rate.since()).fold(backoff.since(), Version::max)
+        let own = latest([(spread.is_some(), V0_5)]).max(backoff.since());
+        [rate, rate_per_key].into_iter().flatten().map(|rate| rate.since()).fold(own, Version::max)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::read::listing::{Listing, Reached};
 use crate::read::order::{Order, Place, Search, decode_places, encode_places};
 use crate::types::bulk::{BulkId, BulkKind, BulkStart, BulkStep, ItemNote, Operation, SAMPLES_MAX};
 use crate::types::create::ReadyAt;
-use crate::types::id::{TaskId, shard_of};
+use crate::types::id::TaskId;
 use crate::types::idempotency;
 use crate::types::op::{Delete, Edit, Op, Redrive};
 use crate::types::options::TaskMetadata;
@@ -84,9 +84,9 @@ pub struct Ahead {
 
 impl Ahead {
     /// Creates the search for the next tasks of an operation, and returns the minimum time from its step to the next
-    /// one. `shards`: the number of shards.
-    pub fn search(&mut self, plan: &Plan, operation: &Operation, shards: u16) -> (Listing, Duration) {
-        let (limit, pace) = plan.pace(plan.shards(shards).len());
+    /// one. `shards`: the number of shards that share the rate.
+    pub fn search(&mut self, plan: &Plan, operation: &Operation, shards: usize) -> (Listing, Duration) {
+        let (limit, pace) = plan.pace(shards);
         self.limit = limit;
         let limit = if self.is_ordered { STEP_MAX } else { limit };
         (plan.listing(limit, self.places(operation.steps, &operation.cursor)), pace)
@@ -151,14 +151,6 @@ impl Plan {
     /// Returns the queues to which the operation is restricted. If empty, all queues of the tenant.
     pub fn commands(&self) -> Vec<&str> {
         self.filter.commands.iter().flatten().map(|command| &**command).collect()
-    }
-
-    /// Returns the shards that can contain matching tasks.
-    pub fn shards(&self, count: u16) -> BTreeSet<ShardId> {
-        match &self.filter.commands {
-            Some(commands) => commands.iter().map(|command| shard_of(&self.filter.tenant, command, count)).collect(),
-            None => (0..count).map(ShardId).collect(),
-        }
     }
 
     /// Returns the number of tasks in a step and the time for it, if `shards` shards share the rate.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use base::Index;
 use base::machine::WaitKey;
-use base::{Index, ScheduleTime};
 
 use crate::features::list::{Features, Observers};
 use crate::features::outbox::confirmation_by;
@@ -19,7 +19,7 @@ use crate::types::bulk::BulkState;
 use crate::types::id::TaskId;
 use crate::types::op::{Credential, LeaseRef, Op};
 use crate::types::query::{Answer, OwnedCredential, Query};
-use crate::types::stats::{Depth, QueueStats, Totals};
+use crate::types::stats::QueueStats;
 use crate::types::task::TaskView;
 
 /// Returns the answer, and the key for which the query must wait if the answer is not the one that it asks for yet.
@@ -76,14 +76,8 @@ pub(crate) fn answer(
             let unknown = || QueueStats {
                 tenant: tenant.clone(),
                 command: command.clone(),
-                depth: Depth::default(),
-                totals: Totals::default(),
-                oldest_ready: None,
-                next_due: None,
-                consumers: 0,
-                pause: None,
-                policy: None,
-                updated_at: ScheduleTime(0),
+                is_spread: store.parts().get(tenant, command).is_some(),
+                ..QueueStats::default()
             };
             (Answer::Queue(Box::new(known.unwrap_or_else(unknown))), None)
         }

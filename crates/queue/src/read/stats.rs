@@ -38,8 +38,7 @@ pub(super) fn page(store: &TaskStore, of: &QueuesOf) -> Answer {
     let mut scanned = 0;
     for (command, queue) in all.take_while(|(command, _)| command.starts_with(&*of.prefix)) {
         let queue = store.tasks().queue(*queue);
-        let depth = queue.depth();
-        let is_empty = depth.ready_total() + depth.delayed + depth.leased + depth.dead == 0;
+        let is_empty = queue.depth().is_empty() && queue.part.is_none();
         let is_asked = of.commands.as_ref().is_none_or(|commands| commands.contains(command));
         let is_in_question = of.paused.is_none_or(|paused| paused == queue.pause.is_some());
         let is_in_question = is_in_question && (!of.with_policy || queue.limiter.is_some());
@@ -170,7 +169,9 @@ pub(super) fn stats(store: &TaskStore, queue: &Queue) -> QueueStats {
         next_due: queue.delayed.next(store.clocks()),
         consumers: queue.holders.workers(),
         pause: queue.pause.as_ref().map(|pause| pause.view.clone()),
-        policy: queue.limiter.as_ref().map(|limiter| limiter.view.clone()),
+        policy: queue.limiter.as_ref().filter(|_| !queue.is_mirror()).map(|limiter| limiter.view.clone()),
         updated_at: queue.updated_at,
+        is_spread: queue.part.is_some(),
+        holders: queue.part.iter().flat_map(|_| queue.holders.numbers()).collect(),
     }
 }

@@ -31,6 +31,11 @@ pub(crate) fn create(
     observer: &mut impl TaskObserver,
 ) -> Result<Outcome, Rejection> {
     let queue = store.open_queue(create.tenant, create.command).ok_or(Rejection::TooManyQueues)?;
+    if let Some(part) = &store.tasks().queue(queue).part
+        && part.spread.shard_for(create).is_some_and(|shard| shard != part.shard)
+    {
+        return Err(Rejection::WrongShard);
+    }
     let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
     let creation_key = store.effective_key(create);
     let replaced = match creation_key.map_or(Duplicate::None, |key| store.find_duplicate(queue, create, &key, mode)) {

@@ -69,6 +69,8 @@ impl Op<'_> {
             | Op::Pause { .. }
             | Op::Resume { .. }
             | Op::SetPolicy(_)
+            | Op::SpreadIfNew { .. }
+            | Op::Mirror(_)
             | Op::LimitTenant { .. }
             | Op::SetQuota { .. }
             | Op::SetStorageQuota { .. }

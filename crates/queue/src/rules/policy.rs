@@ -24,6 +24,12 @@ pub(crate) fn set_policy(store: &mut TaskStore, set: &SetPolicy<'_>) -> Result<O
         }
         return Ok(Outcome::Done);
     };
+    if !policy.allows_spreading() && store.parts().get(set.tenant, set.command).is_some() {
+        return Err(Rejection::IsSpread);
+    }
+    if let Some(shards) = policy.spread {
+        store.spread(set.tenant, set.command, shards)?;
+    }
     if let Some(same) = before.as_ref().filter(|before| before.policy == *policy) {
         return Ok(Outcome::PolicySet { policy: same.clone(), created: false });
     }
@@ -39,4 +45,13 @@ pub(crate) fn set_policy(store: &mut TaskStore, set: &SetPolicy<'_>) -> Result<O
     store.replace_policy(queue, Some(view.clone()));
     store.emit_policy(queue, set.by, view.version);
     Ok(Outcome::PolicySet { policy: view, created: before.is_none() })
+}
+
+/// Spreads a queue that has never had a task, if its policy allows it. Returns whether it did.
+pub(crate) fn spread_if_new(store: &mut TaskStore, tenant: &str, command: &str, shards: u16) -> bool {
+    let is_suitable = store.queue_id(tenant, command).is_none_or(|queue| {
+        store.tasks().queue(queue).counters.totals.created == 0
+            && store.queue_policy(queue).is_none_or(|policy| policy.allows_spreading())
+    });
+    is_suitable && store.spread(tenant, command, shards) == Ok(true)
 }

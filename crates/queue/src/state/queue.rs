@@ -17,6 +17,7 @@ use crate::state::task::Slot;
 use crate::state::wait_keys::{work_in, work_of};
 use crate::state::window::{Order, Window};
 use crate::types::queue_policy::{Quota, Usage};
+use crate::types::spread::QueuePart;
 use crate::types::stats::{Depth, Totals};
 use crate::types::task::PRIORITIES;
 
@@ -58,6 +59,8 @@ pub(crate) struct Queue {
     pub(crate) limiter: Option<Box<QueueLimiter>>,
     /// The tasks with keys, if it had any.
     pub(crate) keyed: Option<Box<KeyedTasks>>,
+    /// Set if the queue is spread.
+    pub(crate) part: Option<Arc<QueuePart>>,
     /// Who finds its ready tasks.
     pub(crate) access: Access,
     /// Its part of the tenant's `ready`.
@@ -161,12 +164,26 @@ impl Queue {
             pause: None,
             limiter: None,
             keyed: None,
+            part: None,
             access: Access::Everyone,
             offered: 0,
             updated_at: ScheduleTime(0),
             changed_in: Index(0),
             mark: DirtyMark::Clean,
             wait_keys,
+        }
+    }
+
+    /// Returns whether its policy and its pause are copies from another shard.
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.part.as_ref().is_some_and(|part| !part.is_home())
+    }
+
+    /// Shows the node what a part of a spread queue offers. Called after each change of `offered`.
+    #[inline]
+    pub(crate) fn publish_supply(&self) {
+        if let Some(part) = &self.part {
+            part.set_supply(self.offered as u64, self.top_priority().unwrap_or(0) as u8);
         }
     }
 

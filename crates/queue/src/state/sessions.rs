@@ -112,6 +112,14 @@ impl Sessions {
         }
     }
 
+    /// Returns the highest id and the highest sequence among the sessions of a tenant, or zeros.
+    pub(crate) fn highest(&self, tenant: &str, now: LeaseTime) -> (SessionId, u64) {
+        let current = self.of_tenants.get(tenant).into_iter().flatten().filter(|(_, session)| now < session.ends);
+        current.fold((SessionId::default(), 0), |(_, sequence), (id, session)| {
+            (*id, sequence.max(session.unsettled.back().map_or(session.floor, |last| last.sequence)))
+        })
+    }
+
     /// Returns when the next session expires.
     pub(crate) fn next_end(&self) -> Option<LeaseTime> {
         self.ends.first_key_value().map(|((ends, _), _)| *ends)

@@ -183,15 +183,13 @@ impl TaskStore {
 
     pub(crate) fn emit_paused(&mut self, queue: u32, by: &str, reason: &str, until: Option<ScheduleTime>) {
         let event = Queue { at: self.clocks.schedule, actor: self.originator.actor, by, reason, until };
-        let queue = self.tasks.queue(queue);
-        self.events.put(PAUSED, &queue.tenant, &queue.command, |bytes| event.put(bytes));
+        self.emit_of_queue(PAUSED, queue, |bytes| event.put(bytes));
     }
 
     /// Adds an event for a queue whose policy was set. `version` is 0 if it was removed.
     pub(crate) fn emit_policy(&mut self, queue: u32, by: &str, version: u64) {
         let event = Queue { at: self.clocks.schedule, actor: self.originator.actor, by, reason: "", until: None };
-        let queue = self.tasks.queue(queue);
-        self.events.put(POLICY, &queue.tenant, &queue.command, |bytes| {
+        self.emit_of_queue(POLICY, queue, |bytes| {
             event.put(bytes);
             bytes.put_varint(version);
         });
@@ -199,8 +197,15 @@ impl TaskStore {
 
     pub(crate) fn emit_resumed(&mut self, queue: u32) {
         let event = Queue { at: self.clocks.schedule, actor: self.originator.actor, by: "", reason: "", until: None };
+        self.emit_of_queue(RESUMED, queue, |bytes| event.put(bytes));
+    }
+
+    /// Only the home reports the events of a spread queue, so that subscribers get each once.
+    fn emit_of_queue(&mut self, kind: u8, queue: u32, put: impl FnOnce(&mut Vec<u8>)) {
         let queue = self.tasks.queue(queue);
-        self.events.put(RESUMED, &queue.tenant, &queue.command, |bytes| event.put(bytes));
+        if !queue.is_mirror() {
+            self.events.put(kind, &queue.tenant, &queue.command, put);
+        }
     }
 }
 

@@ -164,6 +164,7 @@ impl TaskStore {
         let entry = &mut self.tasks.queues[queue as usize];
         let offered = if entry.access == Access::Everyone { entry.supply(now) } else { 0 };
         let before = std::mem::replace(&mut entry.offered, offered);
+        entry.publish_supply();
         let tenant = &mut self.tasks.tenants[entry.owner as usize];
         tenant.ready = tenant.ready + offered - before;
     }

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `store`, `entry`, `context` | the state, the course of an entry, and what the layers above receive |
 //! | `lifecycle`, `due`, `events` | the transitions of a task, those at a due time, and their history |
-//! | `queues`, `quotas` | the creation and deletion of queues, and the room of each tenant |
+//! | `queues`, `spread`, `quotas` | the creation, spreading and deletion of queues, and the room of each tenant |
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
 //! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
 //! | `idempotency`, `sessions`, `retention`, `time` | what outlives a task, also across steps of the clock |
@@ -37,6 +37,7 @@ pub(crate) mod rows;
 pub(crate) mod save;
 pub(crate) mod selection;
 pub(crate) mod sessions;
+pub(crate) mod spread;
 pub(crate) mod store;
 pub(crate) mod tenants;
 pub(crate) mod time;

@@ -43,7 +43,8 @@ impl TaskStore {
         let tenant = self.tasks.tenants[owner as usize].name.clone();
         let command: Arc<str> = command.into();
         self.tasks.tenants[owner as usize].queues.insert(command.clone(), queue);
-        let entry = Queue::new(tenant, command, owner);
+        let part = self.parts.get(&tenant, &command).cloned();
+        let entry = Queue { part, ..Queue::new(tenant, command, owner) };
         self.tasks.suppliers.insert(entry.wait_keys[0].0, Supplier::Queue(queue));
         self.tasks.suppliers.insert(entry.wait_keys[1].0, Supplier::Tenant(owner));
         self.tasks.queues.insert(queue, entry);

@@ -24,6 +24,7 @@ impl TaskStore {
         list.length += 1;
         if entry.limiter.is_none() && entry.access == Access::Everyone {
             entry.offered += 1;
+            entry.publish_supply();
             self.tasks.tenants[entry.owner as usize].ready += 1;
         } else {
             self.offer(queue);
@@ -54,6 +55,7 @@ impl TaskStore {
         let is_left = entry.lists[priority].length > 0;
         if entry.limiter.is_none() && entry.access == Access::Everyone {
             entry.offered -= 1;
+            entry.publish_supply();
             self.tasks.tenants[entry.owner as usize].ready -= 1;
         } else {
             self.offer(queue);

@@ -12,7 +12,7 @@ use crate::format::backlog::{Backlog, QueueSums};
 use crate::format::record::{self, RecordPlace};
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::{
-    COMPLETED, DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SESSIONS, SHARD, SLICES, TABLES, TENANTS, USAGE,
+    COMPLETED, DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SESSIONS, SHARD, SLICES, SPREAD_QUEUES, TABLES, TENANTS, USAGE,
 };
 use crate::state::bindings::Binding;
 use crate::state::dirty::DirtyMark;
@@ -62,6 +62,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         Some((0, _)) => {}
         Some((first, _)) => return Err(Unreadable(format!("table epochs begins with row {first}, not with row 0"))),
     }
+    rows.for_each(SPREAD_QUEUES, &mut |_, key, row| store.parts.restore(info.shard, key, &mut row.reader()))?;
     let Sums { backlogs, dead } = restore_queues(&mut store, rows)?;
     restore_live(&mut store, backlogs, rows)?;
     if store.tasks.len() as u64 != live_tasks {

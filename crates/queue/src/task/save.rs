@@ -102,6 +102,7 @@ impl TaskStore {
         self.delete_tenant_rows(frozen.tenants.as_slice(), &mut frozen.ready);
         self.put_slices(&mut frozen.ready);
         self.sessions.save(&mut frozen.ready);
+        self.parts.save(&mut frozen.ready);
         let mut shard_row = self.shard_row();
         save_features(&mut frozen.ready, &mut shard_row);
         for (first, incarnation) in &self.ids.epochs {

@@ -17,6 +17,7 @@ use crate::state::paging::Paging;
 use crate::state::payloads::PayloadCache;
 use crate::state::saves::PendingRows;
 use crate::state::sessions::Sessions;
+use crate::state::spread::QueueParts;
 use crate::state::task::{Due, Slot, Stage, Task, estimate};
 use crate::task::context::EffectBuffer;
 use crate::types::admission::Footprint;
@@ -40,6 +41,7 @@ pub(crate) struct TaskStore {
     pub(super) ended: EndedTasks,
     pub(super) bindings: KeyBindings,
     pub(super) sessions: Sessions,
+    pub(super) parts: QueueParts,
     /// The key of the first task that a producer session has created. No release before 0.4 has one.
     pub(super) first_session_task: Option<u64>,
     /// Whether histories name the instances of workers.
@@ -92,6 +94,7 @@ impl TaskStore {
             ended: EndedTasks::default(),
             bindings: KeyBindings::default(),
             sessions: Sessions::default(),
+            parts: QueueParts::default(),
             first_session_task: None,
             records_instances: false,
             is_conserving: false,
@@ -173,6 +176,10 @@ impl TaskStore {
 
     pub(crate) fn tasks(&self) -> &LiveTasks {
         &self.tasks
+    }
+
+    pub(crate) fn parts(&self) -> &QueueParts {
+        &self.parts
     }
 
     pub(crate) fn ended(&self) -> &EndedTasks {

@@ -30,6 +30,7 @@ pub(crate) mod rejection;
 pub(crate) mod schedules;
 pub(crate) mod session;
 pub(crate) mod signal;
+pub mod spread;
 pub(crate) mod stats;
 pub(crate) mod subscriptions;
 pub(crate) mod task;

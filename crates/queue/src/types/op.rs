@@ -18,6 +18,7 @@ use crate::types::owners::{Declare, SetOwned};
 use crate::types::policy::Policy;
 use crate::types::queue_policy::{QueuePolicy, Quota, TenantLimits};
 use crate::types::schedules::ScheduleOp;
+use crate::types::spread::Mirror;
 use crate::types::subscriptions::SubscriptionOp;
 
 /// An operation on the queues of a shard. The API has checked the limits of names and texts.
@@ -174,6 +175,17 @@ pub enum Op<'a> {
     Batch(BatchOp<'a>),
     /// Passes operations from one shard to another.
     Outbox(OutboxOp<'a>),
+    /// Spreads a queue that has never had a task, unless its policy forbids it. Only for the home of the queue.
+    SpreadIfNew {
+        /// The tenant of the queue.
+        tenant: &'a str,
+        /// The name of the queue.
+        command: &'a str,
+        /// The number of shards.
+        shards: u16,
+    },
+    /// Copies the state of a spread queue from its home. Only the outbox carries it.
+    Mirror(Mirror<'a>),
     /// Replaces the cluster-wide settings with those of the leader.
     Configure(Policy),
     /// Begins or ends a time in which tasks stay within their [reserve](crate::admission). A task that returns to its
@@ -484,6 +496,8 @@ impl Originator {
             | Op::Configure(_)
             | Op::Conserve(_)
             | Op::AllowPaging { .. }
+            | Op::SpreadIfNew { .. }
+            | Op::Mirror(_)
             | Op::ForgetSessions { .. }
             | Op::PostponeDeletion(_) => Actor::System,
         };

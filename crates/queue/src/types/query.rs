@@ -50,7 +50,7 @@ pub struct QueuesOf {
     pub after: Option<Arc<str>>,
     /// Only these queues.
     pub commands: Option<BTreeSet<Arc<str>>>,
-    /// Only queues that contain tasks.
+    /// Only queues that contain tasks, and spread ones, whose other parts may contain some.
     pub non_empty: bool,
     /// Only paused queues, or only queues that are not paused.
     pub paused: Option<bool>,

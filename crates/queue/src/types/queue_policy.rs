@@ -46,6 +46,9 @@ pub struct QueuePolicy {
     /// How many tasks of a fairness key workers get in a round, 1 to 100. Other keys have the weight 1.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub fairness_weights: BTreeMap<Box<str>, u8>,
+    /// The number of shards in the cluster, to [spread](crate::spread) the queue. 0 keeps it in its home.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spread: Option<u16>,
 }
 
 /// How long the ended tasks of a queue are kept, on the schedule clock.
@@ -258,6 +261,11 @@ impl QueuePolicy {
     /// This version does not know a field, or the text is not a policy.
     pub fn from_json(text: &str) -> Result<QueuePolicy, Malformed> {
         serde_json::from_str(text).map_err(|_| Malformed)
+    }
+
+    /// Returns whether a spread queue can have this policy. No shard could enforce a limit that counts tasks.
+    pub fn allows_spreading(&self) -> bool {
+        self.spread != Some(0) && QueueLimits { payload_bytes: None, ..self.limits } == QueueLimits::default()
     }
 
     /// Returns the priority of a new task: the highest tier that is not above `asked`, or else the lowest tier. Tier 10

@@ -118,4 +118,10 @@ pub enum Rejection {
     TooManySessions,
     /// The producer session has reached its limit of unsettled sequences (`UNSETTLED_MAX`).
     TooManyUnsettled,
+    /// The queue is spread, and the key of the task belongs to another shard.
+    WrongShard,
+    /// The queue is spread, and the policy needs all its tasks in one shard.
+    IsSpread,
+    /// The shard has reached its limit of spread queues (`SPREAD_QUEUES_MAX`).
+    TooManySpread,
 }

@@ -7,6 +7,7 @@ use base::{Incarnation, Index, Millis, ShardId};
 use crate::types::callbacks::Callback;
 use crate::types::events::EntryEvents;
 use crate::types::id::TaskId;
+use crate::types::spread::QueuePart;
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
 
@@ -54,6 +55,8 @@ pub enum Signal {
         /// The name of the queue.
         command: Arc<str>,
     },
+    /// The shard has received a part of a spread queue.
+    Spread(Arc<QueuePart>),
     /// A task ended.
     Ended {
         /// The tenant of the queue.

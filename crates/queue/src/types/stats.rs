@@ -1,5 +1,6 @@
 //! The statistics of queues.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::ScheduleTime;
@@ -26,6 +27,19 @@ impl Depth {
     /// Returns the number of ready tasks of all priorities.
     pub fn ready_total(&self) -> u64 {
         self.ready.iter().sum()
+    }
+
+    /// Returns whether there are no live tasks and no dead letters.
+    pub fn is_empty(&self) -> bool {
+        *self == Depth::default()
+    }
+
+    fn add(&mut self, Depth { ready, delayed, retrying, leased, dead }: &Depth) {
+        self.ready.iter_mut().zip(ready).for_each(|(sum, tasks)| *sum += tasks);
+        self.delayed += delayed;
+        self.retrying += retrying;
+        self.leased += leased;
+        self.dead += dead;
     }
 }
 
@@ -61,6 +75,19 @@ pub struct Totals {
     pub expired: u64,
 }
 
+impl Totals {
+    /// Adds the counters of another part of the same queue.
+    pub fn add(&mut self, Totals { created, claimed, completed, failed, dead, cancelled, expired }: &Totals) {
+        self.created += created;
+        self.claimed += claimed;
+        self.completed += completed;
+        self.failed += failed;
+        self.dead += dead;
+        self.cancelled += cancelled;
+        self.expired += expired;
+    }
+}
+
 /// The pause of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PauseView {
@@ -73,7 +100,7 @@ pub struct PauseView {
 }
 
 /// The statistics of a queue.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueStats {
     /// The tenant of the queue.
     pub tenant: Arc<str>,
@@ -95,6 +122,41 @@ pub struct QueueStats {
     pub policy: Option<PolicyView>,
     /// The time of the last change. 0 if there was none.
     pub updated_at: ScheduleTime,
+    /// Whether the queue is spread. A shard then reports only its part, and only the home reports the policy.
+    pub is_spread: bool,
+    /// For a spread queue, a number for each of the `consumers`, so that a sum counts each once.
+    pub holders: BTreeSet<u64>,
+}
+
+impl QueueStats {
+    /// Adds another part of the same queue.
+    pub fn add(&mut self, part: &QueueStats) {
+        let earlier = |one: Option<ScheduleTime>, other| one.into_iter().chain(other).min();
+        self.depth.add(&part.depth);
+        self.totals.add(&part.totals);
+        self.oldest_ready = earlier(self.oldest_ready, part.oldest_ready);
+        self.next_due = earlier(self.next_due, part.next_due);
+        self.holders.extend(&part.holders);
+        self.consumers = self.consumers.max(self.holders.len() as u64);
+        self.pause = self.pause.take().or_else(|| part.pause.clone());
+        self.policy = self.policy.take().or_else(|| part.policy.clone());
+        self.updated_at = self.updated_at.max(part.updated_at);
+        self.is_spread |= part.is_spread;
+    }
+
+    /// Adds up the parts of each queue. Returns the queues by name, then by tenant.
+    pub fn merged(parts: impl IntoIterator<Item = QueueStats>) -> Vec<QueueStats> {
+        let mut queues: Vec<QueueStats> = parts.into_iter().collect();
+        queues.sort_by(|one, other| (&one.command, &one.tenant).cmp(&(&other.command, &other.tenant)));
+        queues.dedup_by(|part, sum| {
+            let is_same = part.command == sum.command && part.tenant == sum.tenant;
+            if is_same {
+                sum.add(part);
+            }
+            is_same
+        });
+        queues
+    }
 }
 
 /// The leases of a queue that a worker holds.

@@ -30,6 +30,7 @@ use queue::queue_policy::{
     OwnBackoff, OwnLease, OwnRetention, PolicyView, QueueLimits, QueuePolicy, Quota, Rate, TenantLimits,
 };
 use queue::schedules::{Declare, Missed, ScheduleName, ScheduleOp, ScheduleStep, SetOwned, SetSchedule};
+use queue::spread::{Mirror, MirroredPause, Spread};
 use queue::subscriptions::{Mode, Subscribe, SubscriptionOp};
 use queue::webhooks::{CallbackEnd, CallbackId, CallbackOp, Resend};
 use queue::{
@@ -169,6 +170,7 @@ fn child_options() -> Option<Arc<TaskMetadata>> {
 fn queue_policy() -> QueuePolicy {
     let some = |ms| Some(Millis(ms));
     QueuePolicy {
+        spread: None,
         priority_tiers: vec![0, 5, 10],
         max_attempts: Some(3),
         dead_letter_topic: "letters".into(),
@@ -508,6 +510,14 @@ fn operations() {
         })),
         Op::Batch(BatchOp::Skip { tenant: "acme", id: [7; 16], number: 300 }),
         Op::AllowPaging { head: 300 },
+        Op::SpreadIfNew { tenant: "acme", command: "mail", shards: 4 },
+        Op::Mirror(Mirror {
+            tenant: "acme",
+            command: "mail",
+            spread: Spread { home: base::ShardId(1), shards: 4, last_session: [7; 16], last_sequence: 300 },
+            policy: Some(QueuePolicy { spread: Some(4), ..QueuePolicy::default() }.into()),
+            pause: Some(MirroredPause { remaining: Some(Millis(300)), reason: "repair", by: "ann" }),
+        }),
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -647,6 +657,7 @@ fn outcomes() -> Vec<Outcome> {
         .chain(BatchLimit::ALL[5..].iter().map(of_limit))
         .chain([Outcome::Rejected(Rejection::StorageQuota { most: 300 })])
         .chain([Addition::Done { id: [7; 16], has_discarded: true }, Addition::Dormant([7; 16])].map(Outcome::Added))
+        .chain([Rejection::WrongShard, Rejection::IsSpread, Rejection::TooManySpread].map(Outcome::Rejected))
         .collect()
 }
 
@@ -844,6 +855,14 @@ fn the_sums_of_a_backlog_are_those_on_record() {
     shard.apply_all(&[Op::AllowPaging { head: 2 }, Op::AllowPaging { head: 300 }]);
     shard.restart();
     compare("backlog.txt", &printed(&shard, |table| ["queues", "shard", "usage"].contains(&table)));
+}
+
+#[test]
+fn the_row_of_a_spread_queue_is_that_on_record() {
+    let mut shard = Shard::new(1_767_225_600_000);
+    shard.apply(&Op::SpreadIfNew { tenant: "acme", command: "mail", shards: 2 });
+    shard.restart();
+    compare("spread.txt", &printed(&shard, |table| ["outbox", "spread_queues"].contains(&table)));
 }
 
 /// Prints the selected tables of the checkpoint with their rows.

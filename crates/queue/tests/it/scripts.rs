@@ -146,6 +146,9 @@ impl Script {
             Rejection::SequenceSettled => "the sequence is settled".into(),
             Rejection::TooManySessions => "too many sessions".into(),
             Rejection::TooManyUnsettled => "too many unsettled sequences".into(),
+            Rejection::WrongShard => "wrong shard".into(),
+            Rejection::IsSpread => "is spread".into(),
+            Rejection::TooManySpread => "too many spread queues".into(),
         }
     }
 

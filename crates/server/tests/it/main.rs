@@ -55,6 +55,7 @@ mod server;
 mod sessions;
 mod shard_order;
 mod shortage;
+mod spread;
 mod sso;
 mod sso_setups;
 mod status;

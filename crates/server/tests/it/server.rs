@@ -116,6 +116,7 @@ pub(crate) fn settings() -> Settings {
             backoff: Backoff { policy: BackoffPolicy::Fixed, base: Millis(100), max: Millis::from_secs(900) },
             ..Policy::default()
         },
+        spreads_queues: false,
         http: HttpSettings {
             addr: "127.0.0.1:0".parse().expect("an address"),
             client_addr: None,

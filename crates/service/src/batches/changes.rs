@@ -10,7 +10,6 @@ use base::{Index, Millis, Position, ShardId};
 use cluster::{Freshness, Unavailable};
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, Addition, BatchId, BatchOp, BatchView, batch_text, home_of};
-use queue::outbox::Mark;
 use queue::version::{ALWAYS, V0_4, V0_5, Version};
 use queue::{Rejection, TaskId};
 
@@ -20,6 +19,7 @@ use crate::error::unavailable;
 use crate::reading::after_write;
 use crate::shards::{Applied, Shards};
 use crate::writing::refusal;
+use crate::writing::wait_for_delivery;
 use crate::{operations, queries};
 
 /// How often, and at which interval, the first request to a shard asks whether the versions of all members are known.
@@ -251,7 +251,9 @@ impl Change<'_> {
         }
         let (_, marks) = self.shards.read(self.home(), queries::unconfirmed(), freshness).await?;
         for mark in marks.into_iter().filter(|mark| view.shards.contains(&mark.to)) {
-            self.wait_for_confirmation(mark, freshness).await?;
+            if !wait_for_delivery(self.shards, self.home(), mark, freshness, self.patience()).await? {
+                return Err(stalled());
+            }
         }
         if is_cancellation { self.view(freshness, None).await } else { Ok(view) }
     }
@@ -260,18 +262,6 @@ impl Change<'_> {
         let of = summary_of(self.id);
         let (_, found) = find(self.shards, &of, freshness, wait).await?;
         Ok(found.ok_or_else(not_found)?.view(&of))
-    }
-
-    async fn wait_for_confirmation(&self, mark: Mark, freshness: Freshness) -> ApiResult<()> {
-        let mut before = u64::MAX;
-        loop {
-            let wait = (before < u64::MAX).then_some(self.patience());
-            match self.shards.read_or_wait(self.home(), queries::undelivered(mark), freshness, wait).await? {
-                (_, 0) => return Ok(()),
-                (_, left) if left < before => before = left,
-                _ => return Err(stalled()),
-            }
-        }
     }
 }
 

@@ -155,7 +155,7 @@ impl<'a> Member<'a> {
         let depends_on = self.depends_on.iter().map(dependency).collect::<ApiResult<_>>()?;
         let after_all = (self.part.depends_on_all == Some(true)).then_some(of_task);
         let task = creator.check(caller, NewTask::of_body(&self.task, caller.warnings)?, trace)?;
-        Ok(NewPart { name, depends_on, after_all, when: self.when, shard: creator.shard_of(&task), task })
+        Ok(NewPart { name, depends_on, after_all, when: self.when, shard: creator.home_of(&task), task })
     }
 
     fn check_relations(&self, name: &str) -> ApiResult<()> {

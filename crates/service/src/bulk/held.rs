@@ -32,7 +32,7 @@ const ADVICE: &str = "find them with `codeq task list --state WAITING`, and skip
 pub(super) async fn settle(shards: &Shards, plan: &Plan, warnings: &Warnings) -> ApiResult<()> {
     let commands = plan.filter.commands.iter().flatten().cloned().collect();
     let (question, mut held) = (queries::held_count(plan.filter.tenant.clone(), commands), 0_u64);
-    for shard in plan.shards(shards.count()) {
+    for shard in shards.of_filter(&plan.filter) {
         held += shards.read(shard, question.clone(), Freshness::STALE).await?.1;
     }
     if held == 0 {

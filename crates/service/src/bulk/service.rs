@@ -39,7 +39,7 @@ pub struct Bulk {
 pub struct NewOperation<'a> {
     request: Request,
     json: &'a [u8],
-    /// The shards in which it will run.
+    /// The shards in which it will run, as far as this node knows.
     pub shards: BTreeSet<ShardId>,
 }
 
@@ -96,7 +96,7 @@ impl Bulk {
                 warn_of_old_redrive("filter", &member, caller.warnings);
             }
         }
-        Ok(NewOperation { shards: request.plan.shards(self.shards.count()), request, json })
+        Ok(NewOperation { shards: self.shards.of_filter(&request.plan.filter), request, json })
     }
 
     /// Starts an operation in all of its shards, or in none.
@@ -119,8 +119,9 @@ impl Bulk {
         let id = ids::random();
         let start = operations::bulk_start(plan.begin(id, new.json, *takes_all, &caller.principal.subject));
         let mut positions = Vec::new();
-        for shard in &new.shards {
-            match apply(&self.shards, *shard, &start).await {
+        let reading = ReadOptions::default().reading(&self.shards, Consistency::Linearizable)?;
+        for shard in reading.shards_with(&plan.filter).await? {
+            match apply(&self.shards, shard, &start).await {
                 Ok((position, ())) => positions.push(position),
                 Err(problem) => {
                     self.give_up(tenant, id, &positions).await?;

@@ -23,6 +23,7 @@ use crate::operations;
 use crate::room::Rooms;
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
+use crate::spread::Intent;
 use crate::waiting::{WaitTarget, Waiting};
 use crate::warnings::Warnings;
 
@@ -72,6 +73,31 @@ impl<'a> Claimant<'a> {
 /// The position of a claim, and its tasks.
 type Claimed = (Position, Vec<Grant>);
 
+/// A claim, divided among the shards of its queues.
+#[derive(Default)]
+struct Division<'a> {
+    plan: Plan<'a>,
+    /// Whether the offers of the shards must decide the order of the plan.
+    needs_ranking: bool,
+    intents: Vec<Intent>,
+    /// The queues, with their tenant, that can still be spread. The plan has only their homes.
+    unspread: Vec<(&'a str, &'a str)>,
+}
+
+impl<'a> Division<'a> {
+    fn add(&mut self, shard: ShardId, command: &'a str, template: &Claim<'a>) {
+        // In the order of the request, only consecutive queues of a shard can share a claim.
+        let shared = match template.order {
+            ClaimOrder::Request => self.plan.last_mut().filter(|(last, _)| *last == shard),
+            ClaimOrder::Priority | ClaimOrder::Fair => self.plan.iter_mut().find(|(known, _)| *known == shard),
+        };
+        match shared {
+            Some((_, claim)) => claim.commands.push(command),
+            None => self.plan.push((shard, Claim { commands: vec![command], ..template.clone() })),
+        }
+    }
+}
+
 impl Claiming {
     /// Returns the service for a thread that uses `shards`.
     pub fn new(shared: &SharedState, shards: &Shards) -> Claiming {
@@ -106,7 +132,7 @@ impl Claiming {
 
     /// Returns the shards to which a claim is submitted. The iterator does no work until it is used.
     pub fn shards_of<'a>(&'a self, tenant: &'a str, claim: &'a ValidClaim<&str>) -> impl Iterator<Item = ShardId> {
-        let of_queues = claim.commands.iter().map(|command| self.shards.of_queue(tenant, command));
+        let of_queues = claim.commands.iter().flat_map(|command| self.shards.of_queue(tenant, command));
         of_queues.chain(self.shards.all().filter(|_| claim.commands.is_empty()))
     }
 
@@ -129,8 +155,9 @@ impl Claiming {
         // Only a small budget of memory makes the size of the tasks matter.
         let Limits { payload_bytes_max, pending_body_bytes_max, .. } = self.limits;
         let can_exceed = usize::from(claim.count) * payload_bytes_max > pending_body_bytes_max;
-        let plan = self.plan(claimant, claim, can_exceed.then_some(pending_body_bytes_max));
-        let (mut position, mut grants) = self.claim_now(&plan).await.map_err(unavailable)?;
+        let divide = || self.divide(claimant, claim, can_exceed.then_some(pending_body_bytes_max));
+        let mut division = divide();
+        let (mut position, mut grants) = self.claim_now(&mut division).await.map_err(unavailable)?;
         if grants.is_empty() && wait > Millis(0) {
             if self.lifecycle.is_draining() {
                 return Err(unavailable(Unavailable::Draining));
@@ -141,7 +168,7 @@ impl Claiming {
             let _waits = self.workers.wait(process);
             (position, grants) = tokio::select! {
                 biased;
-                claimed = self.wait_on_all(&plan, wait.min(WAIT_MAX)) => claimed.map_err(unavailable)?,
+                claimed = self.wait(division, divide, wait.min(WAIT_MAX)) => claimed.map_err(unavailable)?,
                 problem = self.drained(claimant) => return Err(problem),
             };
         }
@@ -188,7 +215,7 @@ impl Claiming {
         let mut pause = PAUSE_MIN;
         let mut leader_lost_at = None;
         loop {
-            match self.wait_for_stream(&self.plan(claimant, &claim, Some(bytes_max))).await {
+            match self.wait_for_stream(|| self.divide(claimant, &claim, Some(bytes_max))).await {
                 // The time of the claim is over.
                 Ok((_, grants)) if grants.is_empty() => {
                     pause = PAUSE_MIN;
@@ -209,22 +236,31 @@ impl Claiming {
         }
     }
 
-    async fn wait_for_stream(&self, plan: &Plan<'_>) -> Result<Claimed, Unavailable> {
-        if let [(shard, claim)] = &**plan {
+    async fn wait_for_stream<'a>(&self, divide: impl Fn() -> Division<'a>) -> Result<Claimed, Unavailable> {
+        let mut division = divide();
+        if let ([(shard, claim)], []) = (&*division.plan, &*division.unspread) {
             return self.claim_on(*shard, claim, Some(STREAM_WAIT)).await;
         }
-        // Boxed, because a stream keeps one of these futures for each request, and few requests need several shards.
-        let on_several = Box::pin(async {
-            match self.claim_now(plan).await? {
-                (_, grants) if grants.is_empty() => self.wait_on_all(plan, STREAM_WAIT).await,
-                claimed => Ok(claimed),
+        // Boxed, because a stream keeps one of these futures for each request, and most servers have one shard.
+        let on_several = Box::pin(async move {
+            if division.plan.len() > 1 {
+                let claimed = self.claim_now(&mut division).await?;
+                if !claimed.1.is_empty() {
+                    return Ok(claimed);
+                }
             }
+            self.wait(division, divide, STREAM_WAIT).await
         });
         on_several.await
     }
 
     /// Divides a claim among the shards of its queues, in a form that all members can apply.
-    fn plan<'a>(&self, claimant: Claimant<'a>, claim: &ValidClaim<&'a str>, bytes_max: Option<usize>) -> Plan<'a> {
+    fn divide<'a>(
+        &self,
+        claimant: Claimant<'a>,
+        claim: &ValidClaim<&'a str>,
+        bytes_max: Option<usize>,
+    ) -> Division<'a> {
         let template = Claim {
             tenant: claimant.tenant,
             worker: claimant.name,
@@ -237,34 +273,30 @@ impl Claiming {
             bytes_max: bytes_max.map(|bytes| bytes as u64),
         };
         let template = self.shards.versions().fit(template, &Warnings::default());
+        let mut division = Division { plan: Plan::with_capacity(1), ..Division::default() };
         if claim.commands.is_empty() {
-            return self.shards.all().map(|shard| (shard, template.clone())).collect();
+            division.plan.extend(self.shards.all().map(|shard| (shard, template.clone())));
         }
-        let mut plan = Plan::with_capacity(1);
-        for command in &claim.commands {
-            let shard = self.shards.of_queue(claimant.tenant, command);
-            // In the order of the request, only consecutive queues of a shard can share a claim.
-            let shared = match claim.order {
-                ClaimOrder::Request => plan.last_mut().filter(|(last, _)| *last == shard),
-                ClaimOrder::Priority | ClaimOrder::Fair => plan.iter_mut().find(|(known, _)| *known == shard),
-            };
-            match shared {
-                Some((_, claim)) => claim.commands.push(command),
-                None => plan.push((shard, Claim { commands: vec![command], ..template.clone() })),
+        for command in claim.commands.iter().copied() {
+            if let Some(queue) = self.shards.spread_queue(claimant.tenant, command) {
+                let (order, intent) = queue.order_for_claim(claim.count);
+                order.into_iter().for_each(|shard| division.add(shard, command, &template));
+                division.intents.push(intent);
+            } else {
+                division.add(self.shards.home_of(claimant.tenant, command), command, &template);
+                division.unspread.extend((self.shards.count() > 1).then_some((template.tenant, command)));
             }
         }
-        plan
+        let compares_queues = claim.order != ClaimOrder::Request && claim.commands.len() != 1;
+        Division { needs_ranking: compares_queues && division.plan.len() > 1, ..division }
     }
 
     /// Claims tasks that are ready now. Asks one shard after the other, the best one first.
-    async fn claim_now(&self, plan: &Plan<'_>) -> Result<Claimed, Unavailable> {
+    async fn claim_now(&self, division: &mut Division<'_>) -> Result<Claimed, Unavailable> {
+        let (plan, _intents) = (&division.plan, std::mem::take(&mut division.intents));
         // Boxed, because few claims need several shards.
-        let ranked = match **plan {
-            [(_, Claim { order: ClaimOrder::Priority | ClaimOrder::Fair, .. }), _, ..] => {
-                Some(Box::pin(self.ranking.rank(&self.shards, plan)).await)
-            }
-            _ => None,
-        };
+        let ranked =
+            if division.needs_ranking { Some(Box::pin(self.ranking.rank(&self.shards, plan)).await) } else { None };
         let mut claimed = Claimed::default();
         for (shard, claim) in ranked.as_ref().unwrap_or(plan) {
             claimed = self.claim_on(*shard, claim, None).await?;
@@ -273,6 +305,27 @@ impl Claiming {
             }
         }
         Ok(claimed)
+    }
+
+    /// Waits for tasks, and divides the claim again if one of its queues is spread meanwhile.
+    async fn wait<'a>(
+        &self,
+        mut division: Division<'a>,
+        divide: impl Fn() -> Division<'a>,
+        wait: Millis,
+    ) -> Result<Claimed, Unavailable> {
+        let begun = self.shards.monotonic();
+        loop {
+            division.intents.clear();
+            let left = Millis(wait.0.saturating_sub((self.shards.monotonic() - begun).0).max(1));
+            let spread = || division.unspread.iter().find_map(|(tenant, name)| self.shards.spread_queue(tenant, name));
+            tokio::select! {
+                biased;
+                claimed = self.wait_on_all(&division.plan, left) => return claimed,
+                _ = self.shards.spread_queues().wait_for(spread), if !division.unspread.is_empty() => {}
+            }
+            division = divide();
+        }
     }
 
     /// Waits on every shard. The first shard that grants tasks serves the claim. Tasks that another shard grants in the

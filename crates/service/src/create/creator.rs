@@ -1,6 +1,5 @@
 //! Submits new tasks, and resolves repeated idempotency keys.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::{ApiResult, Code, Problem};
@@ -15,9 +14,10 @@ use queue::{Payload, Rejection, State, TaskId, TaskView};
 use crate::caller::Caller;
 use crate::create::new_task::NewTask;
 use crate::create::own_values::OwnValues;
+use crate::create::routing::{Creations, Router};
 use crate::create::webhooks::WebhookGate;
 use crate::error::{LegacyErrorText, rejected};
-use crate::multi_submit::{MultiSubmit, Submitted};
+use crate::multi_submit::Submitted;
 use crate::operations::{self, Creation};
 use crate::shards::{Applied, Shards};
 use crate::shared_state::SharedState;
@@ -32,7 +32,7 @@ pub struct TaskCreator {
     shards: Shards,
     limits: Limits,
     default_max_attempts: u32,
-    webhooks: WebhookGate,
+    router: Router,
 }
 
 /// The task to return to a producer.
@@ -77,34 +77,6 @@ impl TraceContext {
     }
 }
 
-/// New tasks that are submitted together.
-#[derive(Default)]
-pub struct Creations {
-    operations: MultiSubmit<Creation>,
-    /// The shards of the tasks that have a webhook.
-    with_webhooks: BTreeSet<ShardId>,
-}
-
-impl Creations {
-    /// Adds a task of a queue in `shard`.
-    pub fn push(&mut self, shard: ShardId, create: Create<'_>) {
-        if !create.webhook.is_empty() {
-            self.with_webhooks.insert(shard);
-        }
-        self.operations.push(shard, &operations::create(create));
-    }
-
-    /// Adds a task that is refused.
-    pub fn refuse(&mut self, problem: Box<Problem>) {
-        self.operations.refuse(problem);
-    }
-
-    /// Returns the shards of the tasks.
-    pub fn shards(&self) -> impl Iterator<Item = ShardId> {
-        self.operations.shards()
-    }
-}
-
 impl TaskCreator {
     /// Returns the service for a thread that uses `shards`.
     pub fn new(shared: &SharedState, shards: &Shards) -> TaskCreator {
@@ -112,13 +84,17 @@ impl TaskCreator {
             shards: shards.clone(),
             limits: shared.settings.limits,
             default_max_attempts: shared.settings.policy.max_attempts,
-            webhooks: WebhookGate::new(shared, shards),
+            router: Router {
+                shards: shards.clone(),
+                webhooks: WebhookGate::new(shared, shards),
+                spreads_new: shared.settings.spreads_queues && shards.count() > 1,
+            },
         }
     }
 
     /// Returns the gate for the webhooks of tasks.
     pub fn webhooks(&self) -> &WebhookGate {
-        &self.webhooks
+        &self.router.webhooks
     }
 
     /// Returns the maximum number of tasks in a request.
@@ -126,9 +102,14 @@ impl TaskCreator {
         self.limits.batch_create_max
     }
 
-    /// Returns the shard of a new task.
-    pub fn shard_of(&self, create: &Create<'_>) -> ShardId {
-        self.shards.of_queue(create.tenant, create.command)
+    /// Returns the shards that any node may choose for a new task. The iterator does no work until it is used.
+    pub fn shards_of<'a>(&'a self, create: &'a Create<'_>) -> impl Iterator<Item = ShardId> {
+        std::iter::once(create).flat_map(|create| self.shards.of_queue(create.tenant, create.command))
+    }
+
+    /// Returns the home of a task's queue, in which batches and schedules create it.
+    pub fn home_of(&self, create: &Create<'_>) -> ShardId {
+        self.shards.home_of(create.tenant, create.command)
     }
 
     /// Checks that this node runs. Call it once for a request, before its tasks are submitted.
@@ -159,7 +140,7 @@ impl TaskCreator {
         trace: &TraceContext,
     ) -> ApiResult<Create<'a>> {
         let (create, key) = task.check(caller, &self.limits, now)?;
-        self.webhooks.check(create.webhook)?;
+        self.webhooks().check(create.webhook)?;
         let mut create = self.shards.versions().fit(create, caller.warnings);
         if let Some(text) = key {
             create = match self.shards.versions().fit(create.parse_session_key(text), caller.warnings) {
@@ -176,12 +157,31 @@ impl TaskCreator {
     /// # Errors
     /// The queue refuses the task, or the shard is not available.
     pub async fn create(&self, caller: Caller<'_>, create: &Create<'_>) -> ApiResult<(Position, CreateResult)> {
-        let shard = self.shard_of(create);
-        if !create.webhook.is_empty() {
-            Box::pin(self.webhooks.prepare(shard)).await;
+        let route = self.router.route(create);
+        if !self.router.tries_to_spread(route) {
+            let shard = route.shard_for(create);
+            if !create.webhook.is_empty() {
+                Box::pin(self.webhooks().prepare(shard)).await;
+            }
+            let submitted = self.shards.submit(shard, &operations::create(create.clone()));
+            let applied = submitted.await?;
+            if !matches!(applied, (_, Err(Rejection::WrongShard))) {
+                return self.result_of(caller, applied, create).await;
+            }
         }
-        let submitted = self.shards.submit(shard, &operations::create(create.clone()));
-        self.result_of(caller, submitted.await?, create).await
+        // Boxed, because few tasks need more than one operation.
+        let while_spreading = Box::pin(async {
+            let mut tasks = Creations::default();
+            self.add(&mut tasks, create.clone());
+            let applied = self.create_all(tasks).await?.items.swap_remove(0)?;
+            self.result_of(caller, applied, create).await
+        });
+        while_spreading.await
+    }
+
+    /// Adds a task to those that [`TaskCreator::create_all`] will submit.
+    pub fn add(&self, tasks: &mut Creations, create: Create<'_>) {
+        self.router.add(tasks, create);
     }
 
     /// Submits tasks. The call itself queues the operations. Pass each outcome to [`TaskCreator::settle`].
@@ -189,14 +189,7 @@ impl TaskCreator {
     /// # Errors
     /// No task is known to have been created.
     pub fn create_all(&self, tasks: Creations) -> impl Future<Output = ApiResult<Submitted<Creation>>> + use<> {
-        let prepared: Vec<_> = tasks.with_webhooks.into_iter().map(|shard| self.webhooks.prepare(shard)).collect();
-        let submitted = tasks.operations.submit(&self.shards);
-        async move {
-            for prepared in prepared {
-                prepared.await;
-            }
-            submitted.await
-        }
+        self.router.submit(tasks)
     }
 
     /// Returns the final outcome of a creation. `create` returns its operation; only a conflict of keys needs it.

@@ -6,9 +6,11 @@
 mod creator;
 mod new_task;
 mod own_values;
+mod routing;
 mod webhooks;
 
-pub use creator::{CreateResult, Creations, TaskCreator, TraceContext};
+pub use creator::{CreateResult, TaskCreator, TraceContext};
 pub use new_task::{NewTask, check_outside_batch, own_key};
 pub use own_values::OwnValues;
+pub use routing::Creations;
 pub use webhooks::WebhookGate;

@@ -15,6 +15,7 @@ use crate::warnings::Warnings;
 use crate::webhooks::Webhooks;
 
 /// Admits the webhooks of tasks.
+#[derive(Clone)]
 pub struct WebhookGate {
     shards: Shards,
     webhooks: Arc<Webhooks>,

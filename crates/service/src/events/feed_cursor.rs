@@ -57,7 +57,6 @@ impl FeedCursor {
             places.insert(ShardId(shard.parse().ok()?), place);
         }
         let has_all = shards.iter().all(|shard| places.contains_key(shard));
-        places.retain(|shard, _| shards.contains(shard));
         has_all.then_some(FeedCursor(places))
     }
 }

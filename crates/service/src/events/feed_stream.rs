@@ -1,6 +1,5 @@
 //! The stream of a tenant's events, from this node's feed.
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,14 +36,18 @@ pub struct FeedStream {
 }
 
 impl FeedStream {
-    /// Returns a stream of the future events of these shards.
-    pub(super) fn start(feed: Arc<Feed>, selection: Selection, shards: &BTreeSet<ShardId>) -> FeedStream {
-        let progress = |shard: &ShardId| (*shard, feed.last(*shard).map_or(Progress::First, Progress::EventsAfter));
-        let cursor = FeedCursor(shards.iter().map(progress).collect());
-        FeedStream::resume(feed, selection, cursor)
-    }
-
-    pub(super) fn resume(feed: Arc<Feed>, selection: Selection, cursor: FeedCursor) -> FeedStream {
+    /// Returns a stream of the events after `known`, and of the future events of the shards that it does not name.
+    pub(super) fn start(
+        feed: Arc<Feed>,
+        selection: Selection,
+        shards: impl Iterator<Item = ShardId>,
+        known: Option<&FeedCursor>,
+    ) -> FeedStream {
+        let progress = |shard: ShardId| {
+            let known = known.and_then(|known| known.0.get(&shard).copied());
+            (shard, known.or_else(|| feed.last(shard).map(Progress::EventsAfter)).unwrap_or(Progress::First))
+        };
+        let cursor = FeedCursor(shards.map(progress).collect());
         FeedStream { feed, cursor, selection, is_live: false }
     }
 

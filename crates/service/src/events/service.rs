@@ -116,17 +116,13 @@ impl Events {
     pub fn follow(&self, caller: Caller<'_>, filter: EventFilter, after: Option<&str>) -> ApiResult<FeedStream> {
         self.shards.check_running()?;
         let selection = Selection::new(caller.principal, filter);
-        let shards: BTreeSet<ShardId> = match &selection.commands {
+        let homes: BTreeSet<ShardId> = match &selection.commands {
             None => self.shards.all().collect(),
-            Some(commands) => commands.iter().map(|command| self.shards.of_queue(caller.tenant(), command)).collect(),
+            Some(commands) => commands.iter().map(|command| self.shards.home_of(caller.tenant(), command)).collect(),
         };
-        let feed = self.feed.clone();
-        Ok(match after {
-            Some(id) => {
-                FeedStream::resume(feed, selection, FeedCursor::parse(id, &shards).ok_or_else(not_an_event_id)?)
-            }
-            None => FeedStream::start(feed, selection, &shards),
-        })
+        let known = after.map(|id| FeedCursor::parse(id, &homes).ok_or_else(not_an_event_id)).transpose()?;
+        // The stream follows all shards, because a queue can be spread while it is open.
+        Ok(FeedStream::start(self.feed.clone(), selection, self.shards.all(), known.as_ref()))
     }
 }
 

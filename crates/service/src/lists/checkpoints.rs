@@ -4,7 +4,7 @@
 //! had applied a few milliseconds earlier. Under load, the state can be half a second old. A client that requires a
 //! position or a linearizable read waits until the readers see that state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::ApiResult;
 use base::ShardId;
@@ -119,7 +119,7 @@ async fn look<T: Send + 'static>(
 /// Lets the readers see the state that a request requires. Returns the shards that can have tasks that match `filter`.
 pub(crate) async fn make_visible(shards: &Shards, reading: &Reading<'_>, filter: &Filter) -> ApiResult<Vec<ShardId>> {
     shards.check_running()?;
-    let selected = shards_with(shards, filter);
+    let selected = Vec::from_iter(reading.shards_with(filter).await?);
     if reading.takes_any() || selected.is_empty() {
         shards.node().show_recent(&selected, reading.wait()).await;
         return Ok(selected);
@@ -135,15 +135,5 @@ pub(crate) async fn make_visible(shards: &Shards, reading: &Reading<'_>, filter:
         Ok(selected)
     } else {
         Err(unavailable(Unavailable::TooStale))
-    }
-}
-
-fn shards_with(shards: &Shards, filter: &Filter) -> Vec<ShardId> {
-    match &filter.commands {
-        Some(commands) if !filter.is_of_all() => {
-            let named: BTreeSet<_> = commands.iter().map(|command| shards.of_queue(&filter.tenant, command)).collect();
-            named.into_iter().collect()
-        }
-        _ => shards.all().collect(),
     }
 }

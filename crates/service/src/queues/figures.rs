@@ -141,13 +141,17 @@ impl LiveFigures {
     }
 
     async fn add_ages(&self, stats: &QueueStats, queue: &mut Queue) {
-        let shard = self.shards.of_queue(&stats.tenant, &stats.command);
-        let question = queries::ages(stats.tenant.clone(), stats.command.clone(), &AGES);
-        if let Ok((_, (counts, is_estimated))) = self.shards.read(shard, question, Freshness::STALE).await {
-            let age = |(range, count)| ReadyAge { up_to_ms: AGES.get(range).map(|bound: &Millis| bound.0), count };
-            queue.ready_ages = Some(counts.into_iter().enumerate().map(age).collect());
-            queue.ready_ages_estimated = is_estimated;
+        let bounds = AGES.iter().map(|bound| Some(bound.0)).chain([None]);
+        let mut ages: Vec<ReadyAge> = bounds.map(|up_to_ms| ReadyAge { up_to_ms, count: 0 }).collect();
+        for shard in self.shards.of_queue(&stats.tenant, &stats.command) {
+            let question = queries::ages(stats.tenant.clone(), stats.command.clone(), &AGES);
+            let Ok((_, (counts, is_estimated))) = self.shards.read(shard, question, Freshness::STALE).await else {
+                return;
+            };
+            ages.iter_mut().zip(counts).for_each(|(age, count)| age.count += count);
+            queue.ready_ages_estimated |= is_estimated;
         }
+        queue.ready_ages = Some(ages);
     }
 
     fn queue_to_api(&self, stats: &QueueStats, activity: Activity) -> Queue {
@@ -173,7 +177,8 @@ impl LiveFigures {
             claimed_total: totals.claimed,
             cancelled_total: totals.cancelled,
             expired_total: totals.expired,
-            shard: self.shards.of_queue(tenant, command).0,
+            shard: self.shards.home_of(tenant, command).0,
+            spread: stats.is_spread,
             in_per_second: activity.rates.map(|[created, _]| PerSecond(created)),
             out_per_second: activity.rates.map(|[_, ended]| PerSecond(ended)),
             series: activity.series,

@@ -40,8 +40,8 @@ pub(super) async fn by_name(
     Ok(by_shard.map(|by_shard| {
         // The merged list is complete only up to the smallest name that any shard has reached.
         let end = by_shard.iter().filter_map(|(_, looked_to)| looked_to.clone()).min();
-        let mut queues: Vec<QueueStats> = by_shard.into_iter().flat_map(|(queues, _)| queues).collect();
-        queues.sort_by(|one, other| one.command.cmp(&other.command));
+        let mut queues = QueueStats::merged(by_shard.into_iter().flat_map(|(queues, _)| queues));
+        queues.retain(|queue| !(query.non_empty && queue.depth.is_empty()));
         queues.retain(|queue| end.as_ref().is_none_or(|end| queue.command <= *end));
         let has_more = end.is_some() || queues.len() > page.limit;
         let is_full = queues.len() >= page.limit;
@@ -62,17 +62,15 @@ pub(super) async fn of_all_tenants(
     let place_of = |queue: &QueueStats| [queue.command.as_bytes(), b"\0", queue.tenant.as_bytes()].concat();
     let after = page.start(|bytes| Ok(bytes.to_vec()))?;
     let is_selected = |queue: &QueueStats| {
-        let depth = &queue.depth;
-        let is_empty = depth.ready_total() + depth.delayed + depth.leased + depth.dead == 0;
         queue.command.starts_with(&*selection.prefix)
             && selection.commands.as_ref().is_none_or(|commands| commands.contains(&*queue.command))
-            && !(selection.non_empty && is_empty)
+            && !(selection.non_empty && queue.depth.is_empty())
             && selection.paused.is_none_or(|paused| paused == queue.pause.is_some())
             && after.as_ref().is_none_or(|after| place_of(queue) > *after)
     };
     Ok(reading.read_all(queries::all_queues).await?.map(|by_shard| {
-        let mut queues: Vec<QueueStats> = by_shard.into_iter().flatten().filter(is_selected).collect();
-        queues.sort_by_cached_key(place_of);
+        let mut queues = QueueStats::merged(by_shard.into_iter().flatten());
+        queues.retain(is_selected);
         let next_cursor = page.cut(&mut queues, |last, place| place.extend(place_of(last)));
         StatsPage { queues, next_cursor, is_partial: false }
     }))

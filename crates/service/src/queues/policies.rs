@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::v1::resources::{TopicChanges, TopicPage};
-use api::v1::{TenantLimits, Topic, TopicPolicy};
+use api::v1::{TenantLimits, Topic, WholePolicy};
 use api::{ApiResult, Code, Problem};
 use base::{Position, ShardId};
 use cluster::Freshness;
@@ -19,13 +19,13 @@ use crate::cursor::PageRequest;
 use crate::operations::{self, PolicyChange};
 use crate::queries;
 use crate::queues::listing;
-use crate::queues::policy_fields::{check_required, policy_to_api, read_policy, topic_to_api};
+use crate::queues::policy_fields::{check_required, not_for_spread, policy_to_api, read_policy, topic_to_api};
 use crate::queues::ranges::broken;
-use crate::queues::strict_json::{POLICY_PARTS, merge, read_strictly};
+use crate::queues::strict_json::{POLICY_PARTS, merge, read_strictly, read_whole_policy};
 use crate::queues::tenants::read_limits_of;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
-use crate::writing::refusal;
+use crate::writing::{refusal, wait_for_parts};
 
 /// How many times to read a policy and try to change it, if another request changes it in between.
 const PATCH_TRIES: u32 = 5;
@@ -50,7 +50,7 @@ pub enum Required {
 pub struct PolicyWrite<'a> {
     command: &'a str,
     policy: Option<Arc<QueuePolicy>>,
-    /// The shard of the queue.
+    /// The home of the queue.
     pub shard: ShardId,
 }
 
@@ -58,7 +58,7 @@ pub struct PolicyWrite<'a> {
 pub struct PolicyPatch<'a> {
     command: &'a str,
     changes: TopicChanges,
-    /// The shard of the queue.
+    /// The home of the queue.
     pub shard: ShardId,
 }
 
@@ -116,9 +116,9 @@ impl Policies {
         required: Required,
     ) -> ApiResult<PolicyWrite<'a>> {
         let shard = self.shard_of(caller, command)?;
-        let topic = read_strictly(json, &POLICY_PARTS)?;
+        let topic = read_whole_policy(json)?;
         if required == Required::AsInCodeq {
-            check_required(&topic)?;
+            check_required(&topic.rules)?;
         }
         Ok(PolicyWrite { command, policy: Some(self.check_policy(caller, command, &topic)?), shard })
     }
@@ -144,8 +144,11 @@ impl Policies {
         self.shards.check_running()?;
         let PolicyWrite { command, policy, shard } = write;
         let tenant = caller.tenant();
-        let set = SetPolicy { tenant, command, policy, version, by: &caller.principal.subject };
+        let set = SetPolicy { tenant, command, policy: policy.clone(), version, by: &caller.principal.subject };
         let (position, outcome) = self.shards.submit(shard, &operations::set_policy(set)).await?;
+        if outcome.is_ok() {
+            wait_for_parts(&self.shards, tenant, command, position).await?;
+        }
         let stored = |view, is_new| Some(StoredPolicy { topic: topic_to_api(tenant, command, &view), is_new });
         match outcome {
             Ok(PolicyChange::Created(view)) => Ok((position, stored(view, true))),
@@ -154,6 +157,7 @@ impl Policies {
             Err(mismatch @ Rejection::VersionMismatch { .. }) => Err(Box::new(
                 refusal(&mismatch).error(format!("queue topic \"{tenant}.{command}\" changed concurrently")),
             )),
+            Err(Rejection::IsSpread) => Err(not_for_spread(&policy.unwrap_or_default())),
             Err(rejection) => Err(refusal(&rejection)),
         }
     }
@@ -186,11 +190,18 @@ impl Policies {
 
     fn shard_of(&self, caller: Caller<'_>, command: &str) -> ApiResult<ShardId> {
         self.settings.limits.names.check(command).map_err(|_| broken("topicName", "be a valid queue name"))?;
-        Ok(self.shards.of_queue(caller.tenant(), command))
+        Ok(self.shards.home_of(caller.tenant(), command))
     }
 
-    fn check_policy(&self, caller: Caller<'_>, command: &str, topic: &TopicPolicy) -> ApiResult<Arc<QueuePolicy>> {
-        let policy = read_policy(topic, command, self.settings.limits.payload_bytes_max)?;
+    fn check_policy(&self, caller: Caller<'_>, command: &str, topic: &WholePolicy) -> ApiResult<Arc<QueuePolicy>> {
+        let mut policy = read_policy(&topic.rules, command, self.settings.limits.payload_bytes_max)?;
+        policy.spread = topic.spread.map(|spreads| if spreads { self.shards.count() } else { 0 });
+        if topic.spread == Some(true) && !policy.allows_spreading() {
+            return Err(not_for_spread(&policy));
+        }
+        if policy.spread == Some(1) {
+            caller.warnings.add("spread", "spread has no effect, because the server has one shard");
+        }
         if let Some(requested) = policy.lease.default {
             let length = policy.lease(&self.settings.policy).clamp(None);
             let rule = "maxRunSeconds or queue.lease limits it; set lease.minSeconds or lease.maxSeconds";

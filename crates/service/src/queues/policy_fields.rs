@@ -7,7 +7,7 @@ use api::v1::resources::{
     CONSUMERS_MAX, LEASE_SECONDS_MAX, LIMIT_MAX, POLICY_ATTEMPTS_MAX, RETENTION_SECONDS_MAX, WEIGHT_MAX, WEIGHTS_MAX,
     WINDOW_SECONDS_MAX,
 };
-use api::v1::{Topic, TopicLease, TopicLimits, TopicPolicy, TopicRetention};
+use api::v1::{Topic, TopicLease, TopicLimits, TopicPolicy, TopicRetention, WholePolicy};
 use api::{ApiResult, Problem};
 use base::Millis;
 use config::settings::Names;
@@ -111,7 +111,29 @@ pub(super) fn read_policy(topic: &TopicPolicy, name: &str, payload_most: usize) 
         )?,
         limits,
         fairness_weights,
+        spread: None,
     })
+}
+
+/// Names the field for which a spread queue cannot have `policy`.
+pub(super) fn not_for_spread(policy: &QueuePolicy) -> Box<Problem> {
+    let WholePolicy { rules, spread } = policy_to_api(policy);
+    if spread == Some(false) {
+        let rule = "not be false, because the queue is spread, and repeated creations would miss their tasks; use a \
+                    queue with another name";
+        return broken("spread", rule);
+    }
+    let limits = [
+        ("limits.maxPending", rules.limits.max_pending),
+        ("limits.maxInFlight", rules.limits.max_in_flight),
+        ("limits.claimsPerMinute", rules.limits.claims_per_minute),
+        ("limits.claimIntervalSeconds", rules.limits.claim_interval_seconds),
+        ("limits.maxInFlightPerKey", rules.limits.max_in_flight_per_key),
+        ("limits.claimsPerMinutePerKey", rules.limits.claims_per_minute_per_key),
+        ("limits.claimIntervalSecondsPerKey", rules.limits.claim_interval_seconds_per_key),
+    ];
+    let field = limits.into_iter().find(|(_, value)| value.is_some()).map_or("maxConsumers", |(field, _)| field);
+    broken(field, "be absent for a spread queue, because no shard sees all its tasks; limit the tenant instead")
 }
 
 /// Returns the policy of a queue with its version.
@@ -129,7 +151,7 @@ pub(super) fn topic_to_api(tenant: &str, name: &str, view: &PolicyView) -> Topic
 }
 
 /// The inverse of [`read_policy`].
-pub(super) fn policy_to_api(policy: &QueuePolicy) -> TopicPolicy {
+pub(super) fn policy_to_api(policy: &QueuePolicy) -> WholePolicy {
     let number = |value: Option<u64>| value.unwrap_or_default() as i64;
     let limit = |value: Option<u64>| value.map(|value| value as i64);
     let whole = |length: Option<Millis>| number(length.map(|length| length.0 / 1000));
@@ -137,7 +159,7 @@ pub(super) fn policy_to_api(policy: &QueuePolicy) -> TopicPolicy {
     let [claims_per_minute, claim_interval_seconds, claim_burst] = rate_to_api(limits.rate);
     let [claims_per_minute_per_key, claim_interval_seconds_per_key, claim_burst_per_key] =
         rate_to_api(limits.rate_per_key);
-    TopicPolicy {
+    let rules = TopicPolicy {
         priority_tiers: policy.priority_tiers.iter().map(|tier| (*tier).into()).collect(),
         max_attempts: policy.max_attempts.unwrap_or_default().into(),
         dead_letter_topic_ref: policy.dead_letter_topic.to_string(),
@@ -173,7 +195,8 @@ pub(super) fn policy_to_api(policy: &QueuePolicy) -> TopicPolicy {
             .iter()
             .map(|(key, weight)| (key.to_string(), (*weight).into()))
             .collect(),
-    }
+    };
+    WholePolicy { rules, spread: policy.spread.map(|shards| shards > 0) }
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Reads, pauses, resumes and deletes queues.
 
+use std::sync::Arc;
+
 use api::json::Seconds;
 use api::v1::PauseBody;
 use api::v1::limits::PAUSE_SECONDS_MAX;
@@ -8,6 +10,7 @@ use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ShardId};
 use config::settings::Names;
 use observe::live::queues::{List, Order};
+use queue::Rejection;
 use queue::outcome::QueueStats;
 use queue::search::ALL_TENANTS;
 
@@ -25,7 +28,7 @@ use crate::queues::{depths, listing};
 use crate::reading::{Consistency, Observed, ReadOptions, after_write};
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
-use crate::writing::apply;
+use crate::writing::{apply, refusal, wait_for_parts};
 
 /// Maximum duration of a pause that has an end: 30 days.
 const PAUSE_MAX: Millis = Millis(PAUSE_SECONDS_MAX * 1000);
@@ -48,9 +51,10 @@ pub struct Queues {
 
 /// A valid request to pause, resume or delete a queue.
 pub struct QueueChange<'a> {
+    tenant: &'a Arc<str>,
     command: &'a str,
     proposal: Proposal<'a, ()>,
-    /// The shard of the queue.
+    /// The home of the queue.
     pub shard: ShardId,
 }
 
@@ -140,9 +144,7 @@ impl Queues {
         caller.check_queue(command)?;
         let reading = options.reading(&self.shards, Consistency::Linearizable)?;
         self.shards.check_running()?;
-        let shard = self.shards.of_queue(caller.tenant(), command);
-        let (position, stats) = reading.read(shard, queries::queue(caller.tenant().clone(), command.into())).await?;
-        reading.observed(position, stats)
+        reading.queue(caller.tenant(), command).await
     }
 
     /// Checks a request to pause a queue, so that claims skip it.
@@ -180,7 +182,21 @@ impl Queues {
 
     /// Deletes a queue.
     pub async fn delete(&self, deletion: QueueChange<'_>) -> ApiResult<Position> {
-        Ok(apply(&self.shards, deletion.shard, &deletion.proposal).await?.0)
+        if self.shards.count() > 1 {
+            // The home sees only its own tasks.
+            let reading = ReadOptions::default().reading(&self.shards, Consistency::Linearizable)?;
+            let queue = reading.queue(deletion.tenant, deletion.command).await?.value;
+            if queue.is_spread && !queue.depth.is_empty() {
+                return Err(refusal(&Rejection::QueueHasTasks));
+            }
+        }
+        self.apply_to_all_parts(&deletion).await
+    }
+
+    async fn apply_to_all_parts(&self, change: &QueueChange<'_>) -> ApiResult<Position> {
+        let (position, ()) = apply(&self.shards, change.shard, &change.proposal).await?;
+        wait_for_parts(&self.shards, change.tenant, change.command, position).await?;
+        Ok(position)
     }
 
     fn change_of<'a>(
@@ -190,15 +206,25 @@ impl Queues {
         proposal: Proposal<'a, ()>,
     ) -> ApiResult<QueueChange<'a>> {
         self.shards.check_running()?;
-        Ok(QueueChange { command, proposal, shard: self.shards.of_queue(caller.tenant(), command) })
+        Ok(QueueChange {
+            tenant: caller.tenant(),
+            command,
+            proposal,
+            shard: self.shards.home_of(caller.tenant(), command),
+        })
     }
 
     /// Pauses or resumes a queue, and returns it.
     pub async fn change(&self, caller: Caller<'_>, change: QueueChange<'_>) -> ApiResult<(Position, Queue)> {
-        let (position, ()) = apply(&self.shards, change.shard, &change.proposal).await?;
+        let position = self.apply_to_all_parts(&change).await?;
         let question = queries::queue(caller.tenant().clone(), change.command.into());
         let read = self.shards.read(change.shard, question, after_write(&self.shards, position)).await;
-        let (position, stats) = read.map_err(|why| after_effect("the queue was changed", &why))?;
+        let changed = |why: Box<Problem>| after_effect("the queue was changed", &why);
+        let (position, mut stats) = read.map_err(changed)?;
+        if stats.is_spread {
+            let reading = ReadOptions::default().reading(&self.shards, Consistency::Linearizable)?;
+            stats = reading.queue(change.tenant, change.command).await.map_err(changed)?.value;
+        }
         Ok((position, self.figures.describe_one(&stats, Include::default()).await))
     }
 }

@@ -1,6 +1,7 @@
 //! Reads the JSON of policies and limits. Unknown fields are an error, because a misspelled limit would not hold.
 
-use api::ApiResult;
+use api::v1::WholePolicy;
+use api::{ApiResult, Problem};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -14,26 +15,44 @@ const VALUES_MAX: usize = 5_000;
 
 /// Reads a body whose members `parts` are objects.
 pub(super) fn read_strictly<T: DeserializeOwned>(body: &[u8], parts: &[&str]) -> ApiResult<T> {
-    let invalid = |why: String| Box::new(invalid_body(&*why).error(format!("invalid request body: {why}")));
+    convert(&parse(body, parts)?)
+}
+
+/// Reads a policy. Its parts are converted separately, because `serde` hides the unknown fields of a flattened one.
+pub(super) fn read_whole_policy(body: &[u8]) -> ApiResult<WholePolicy> {
+    let mut json = parse(body, &POLICY_PARTS)?;
+    let spread = json.as_object_mut().and_then(|members| members.remove("spread")).unwrap_or_default();
+    Ok(WholePolicy { rules: convert(&json)?, spread: convert(&spread)? })
+}
+
+fn invalid(why: &str) -> Box<Problem> {
+    Box::new(invalid_body(why).error(format!("invalid request body: {why}")))
+}
+
+fn parse(body: &[u8], parts: &[&str]) -> ApiResult<Value> {
     if api::json::is_too_wide(body, VALUES_MAX) {
-        return Err(invalid(format!("the body has more than {VALUES_MAX} values")));
+        return Err(invalid(&format!("the body has more than {VALUES_MAX} values")));
     }
-    let json: Value = serde_json::from_slice(body).map_err(|why| invalid(why.to_string()))?;
+    let json: Value = serde_json::from_slice(body).map_err(|why| invalid(&why.to_string()))?;
     // `serde` reads an array as an object without names.
     let mut objects = std::iter::once(&json).chain(parts.iter().map(|name| &json[*name]));
     if objects.any(Value::is_array) {
-        return Err(invalid("expected an object, not an array".into()));
+        return Err(invalid("expected an object, not an array"));
     }
+    Ok(json)
+}
+
+fn convert<T: DeserializeOwned>(json: &Value) -> ApiResult<T> {
     let mut unknown = None;
-    let read = serde_ignored::deserialize(&json, |path| {
+    let read = serde_ignored::deserialize(json, |path| {
         unknown.get_or_insert_with(|| path.to_string());
     });
-    let read: T = read.map_err(|why: serde_json::Error| invalid(why.to_string()))?;
+    let read: T = read.map_err(|why: serde_json::Error| invalid(&why.to_string()))?;
     match unknown {
         None => Ok(read),
         Some(name) => {
             let name: String = name.chars().take(80).collect();
-            Err(Box::new(invalid(format!("unknown field {name:?}")).field(name)))
+            Err(Box::new(invalid(&format!("unknown field {name:?}")).field(name)))
         }
     }
 }
@@ -55,7 +74,6 @@ pub(super) fn merge(object: &mut Value, changes: &Map<String, Value>) {
 #[cfg(test)]
 mod tests {
     use api::Code;
-    use api::v1::TopicPolicy;
 
     use super::*;
 
@@ -65,6 +83,7 @@ mod tests {
             ("", None),
             ("[]", None),
             ("3", None),
+            (r#"{"spread": 4}"#, None),
             (r#"{"limits": [3]}"#, None),
             (r#"{"maxAttempts": 3} {}"#, None),
             (r#"{"maxAttempts": "3"}"#, None),
@@ -72,7 +91,7 @@ mod tests {
             (r#"{"partitions": 3}"#, Some("partitions")),
             (r#"{"limits": {"maxColours": 3}}"#, Some("limits.maxColours")),
         ] {
-            let problem = read_strictly::<TopicPolicy>(body.as_bytes(), &POLICY_PARTS).expect_err("it is malformed");
+            let problem = read_whole_policy(body.as_bytes()).expect_err("it is malformed");
             assert_eq!((problem.code, problem.field.as_deref()), (Code::InvalidBody, field), "{body}");
             assert!(problem.error_text().starts_with("invalid request body: "), "{}", problem.error_text());
         }

@@ -80,12 +80,12 @@ impl Schedules {
         let empty = SetOwned { tenant: declare.tenant, owner: declare.owner, takes_over: is_change, schedules: vec![] };
         let mut parts = vec![empty; usize::from(self.shards.count())];
         for schedule in list {
-            parts[usize::from(self.creator.shard_of(&schedule.1.task).0)].schedules.push(schedule.clone());
+            parts[usize::from(self.creator.home_of(&schedule.1.task).0)].schedules.push(schedule.clone());
         }
         // A renewal depends on no other shard, so that the outage of one does not look like a rollback.
         if is_change {
             for (place, (_, set)) in list.iter().enumerate() {
-                let checked = self.check_policy(caller, self.creator.shard_of(&set.task), &set.task).await;
+                let checked = self.check_policy(caller, self.creator.home_of(&set.task), &set.task).await;
                 of_item(caller, place, || checked)?;
             }
             for shard in self.shards.all() {
@@ -148,7 +148,7 @@ impl Schedules {
 
     /// Returns the shard that decides for an owner.
     fn home(&self, declare: Declare<'_>) -> ShardId {
-        self.shards.of_queue(declare.tenant, declare.owner)
+        self.shards.home_of(declare.tenant, declare.owner)
     }
 
     async fn is_in_effect(&self, declare: Declare<'_>) -> ApiResult<bool> {

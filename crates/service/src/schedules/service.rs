@@ -78,7 +78,7 @@ impl Schedules {
         }
         caller.check_queue(command)?;
         let tenant = caller.tenant();
-        Ok(ScheduleRef { name: ScheduleName { tenant, command, name }, shard: self.shards.of_queue(tenant, command) })
+        Ok(ScheduleRef { name: ScheduleName { tenant, command, name }, shard: self.shards.home_of(tenant, command) })
     }
 
     /// Reads the fields of a new schedule.

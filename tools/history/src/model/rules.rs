@@ -63,6 +63,7 @@ impl Model {
             }
             return Ok(Answer::Done);
         };
+        self.spread_by_policy(queue, rules)?;
         if before.as_ref().is_some_and(|before| before.rules == *rules) {
             return Ok(Answer::PolicySet { version: current, created: false });
         }

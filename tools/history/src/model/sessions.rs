@@ -29,7 +29,7 @@ impl Model {
         let Some(key) = create.session else { return };
         let session = self.sessions.entry((create.tenant, key.session)).or_default();
         if session.ends <= self.lease {
-            *session = Session { first: task, ..Session::default() };
+            *session = Session { id: key.id, first: task, ..Session::default() };
         }
         session.used = self.index;
         session.ends = session.ends.max(self.lease.saturating_add(self.policy.idempotency_window));

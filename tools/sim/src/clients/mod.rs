@@ -7,6 +7,7 @@ mod operator;
 mod producer;
 mod reader;
 mod requests;
+mod spread;
 pub(crate) mod state;
 mod worker;
 

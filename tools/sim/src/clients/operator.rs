@@ -36,6 +36,7 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
     match if drains { 14 + world.clients.rng.below(6) } else { world.clients.rng.below(20) } {
         0..2 => {
             let id = plan(world, &tenant, &command, by.number);
+            let shard = world.some_part(&command, shard);
             world.clients.bulk.push_front((shard, id));
             world.clients.bulk.truncate(BULK_MAX);
             begin(world, by, shard, id);
@@ -63,6 +64,13 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
             world.submit(by, shard, &[pause], None, |_, _| ());
         }
         8..14 => return edit(world, by),
+        14 if !drains && world.may_spread(&command) => {
+            let spread = Some(world.options.shards as u16);
+            let policy = QueuePolicy { spread, limits: QueueLimits::default(), ..limits(&mut world.clients.rng) };
+            let policy = Some(Arc::new(policy));
+            let set = SetPolicy { tenant: &tenant, command: &command, policy, version: None, by: "operator" };
+            world.submit(by, shard, &[Op::SetPolicy(set)], None, |_, _| ());
+        }
         14..17 => {
             let policy = (!drains && world.clients.rng.one_in(2)).then(|| Arc::new(limits(&mut world.clients.rng)));
             let QueueLimits { in_flight, rate, .. } = policy.as_ref().map(|policy| policy.limits).unwrap_or_default();

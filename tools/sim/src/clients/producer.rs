@@ -8,7 +8,7 @@ use queue::idempotency::SessionKey;
 use queue::op::{Create, ReadyAt};
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::OwnBackoff;
-use queue::{BackoffPolicy, Op, Outcome, codec};
+use queue::{BackoffPolicy, Op, Outcome, Rejection, codec};
 
 use crate::clients::requests::payload;
 use crate::clients::state::Requester;
@@ -93,18 +93,21 @@ fn session_key(by: Requester, sequence: u64) -> SessionKey {
     SessionKey { session: (by.client as u128).to_be_bytes(), sequence, floor }
 }
 
-/// Sends encoded creations. Those with keys are sent again if there is no answer.
-fn send(world: &mut World, by: Requester, shard: ShardId, creations: &[Vec<u8>], repeats: u32) {
+/// Sends encoded creations. Those with keys are sent again if there is no answer. In a spread queue, the first one
+/// selects the shard, which must reject the others if they do not belong there.
+fn send(world: &mut World, by: Requester, home: ShardId, creations: &[Vec<u8>], repeats: u32) {
     let ops: Vec<Op<'_>> = creations.iter().map(|op| codec::decode(op).expect("it was encoded")).collect();
     let has_keys = ops.iter().all(|op| matches!(op, Op::Create(create) if create.key.is_some()));
-    let Some(Op::Create(Create { tenant, .. })) = ops.first() else { return };
+    let Some(Op::Create(first)) = ops.first() else { return };
     let again = creations.to_vec();
-    let tenant = (*tenant).to_owned();
+    let tenant = first.tenant.to_owned();
+    let shard = world.route(first, home);
     world.submit(by, shard, &ops, None, move |world, outcomes| {
         outcomes.iter().for_each(|outcome| note_created(world, &tenant, outcome));
+        world.reach_if(&[(shard != home && matches!(outcomes.first(), Some(Outcome::Created(_))), "spread-task")]);
         // Some keys are used again after a success.
         if has_keys && repeats < REPEATS_MAX && (outcomes.is_empty() || world.clients.rng.one_in(4)) {
-            world.then(by.client, move |world, by| send(world, by, shard, &again, repeats + 1));
+            world.then(by.client, move |world, by| send(world, by, home, &again, repeats + 1));
         }
     });
 }
@@ -120,6 +123,7 @@ fn note_created(world: &mut World, tenant: &str, outcome: &Outcome) {
                 None => clients.known.push(known),
             }
         }
+        Outcome::Rejected(Rejection::WrongShard) => world.reach("wrong-shard"),
         Outcome::Replayed(_) => world.reach("replayed"),
         _ => {}
     }

@@ -14,7 +14,8 @@ use crate::request::{RequestBody, ResponseBody};
 use crate::world::World;
 
 pub(super) fn act(world: &mut World, by: Requester) -> bool {
-    let (tenant, command, shard) = world.some_queue();
+    let (tenant, command, home) = world.some_queue();
+    let shard = world.some_part(&command, home);
     match world.clients.rng.below(10) {
         0..2 => {
             let search = search(world, &tenant, &command);

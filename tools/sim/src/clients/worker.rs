@@ -49,7 +49,8 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
 
 /// Claims tasks of some queues of a shard, or of all queues of a tenant.
 fn claim(world: &mut World, by: Requester, style: Style) {
-    let (tenant, command, shard) = world.some_queue();
+    let (tenant, command, home) = world.some_queue();
+    let shard = world.some_part(&command, home);
     let begun = world.time;
     let options = &world.options;
     let drains = world.healed.is_some();

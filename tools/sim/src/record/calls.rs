@@ -38,6 +38,10 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
         Op::Conserve(begins) => Call::Conserve(*begins),
         Op::SetStorageQuota { .. } => Call::SetStorageQuota,
         Op::AllowPaging { .. } => Call::AllowPaging,
+        Op::SpreadIfNew { tenant, command, shards } => {
+            Call::SpreadIfNew { tenant: names.of(tenant), command: names.of(command), shards: *shards }
+        }
+        Op::Mirror(mirror) => Call::Mirror(Box::new(mirror.translate(names))),
         Op::Callback(callback) => Call::Callback(callback.translate(names)),
         Op::Schedule(schedule) => Call::Schedule(Box::new(schedule.translate(names))),
         Op::Batch(batch) => Call::Batch(Box::new(batch.translate(names))),

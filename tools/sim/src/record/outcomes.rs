@@ -17,6 +17,8 @@ impl Translate<judged::Rejection> for Rejection {
             Rejection::NotLeased => judged::Rejection::NotLeased,
             Rejection::NotOwner => judged::Rejection::NotOwner,
             Rejection::SequenceSettled => judged::Rejection::SequenceSettled,
+            Rejection::WrongShard => judged::Rejection::WrongShard,
+            Rejection::IsSpread => judged::Rejection::IsSpread,
             Rejection::NotEnded => judged::Rejection::NotEnded,
             Rejection::RecordChanged => judged::Rejection::RecordChanged,
             Rejection::IsLeased => judged::Rejection::IsLeased,

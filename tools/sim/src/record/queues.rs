@@ -3,10 +3,11 @@
 use history::record as judged;
 use queue::outcome::{QueueStats, Totals};
 use queue::queue_policy::{QueuePolicy, Rate};
+use queue::spread::{Mirror, Spread};
 use queue::{BackoffPolicy, Policy};
 
 use crate::record::names::Names;
-use crate::record::translate::Translate;
+use crate::record::translate::{Translate, halves};
 
 impl Translate<(u32, u32, u64)> for Rate {
     fn translate(&self, _: &mut Names) -> (u32, u32, u64) {
@@ -49,6 +50,7 @@ impl Translate<judged::QueuePolicy> for QueuePolicy {
     fn translate(&self, names: &mut Names) -> judged::QueuePolicy {
         judged::QueuePolicy {
             max_attempts: self.max_attempts,
+            spread: self.spread,
             max_run: self.max_run.translate(names),
             pending: self.limits.pending,
             in_flight: self.limits.in_flight,
@@ -65,6 +67,18 @@ impl Translate<judged::QueuePolicy> for QueuePolicy {
             lease_min: self.lease.min.translate(names),
             lease_max: self.lease.max.translate(names),
             weights: self.fairness_weights.iter().map(|(key, weight)| (key.translate(names), *weight)).collect(),
+        }
+    }
+}
+
+impl Translate<judged::Mirror> for Mirror<'_> {
+    fn translate(&self, names: &mut Names) -> judged::Mirror {
+        let Spread { home, shards, last_session, last_sequence } = self.spread;
+        judged::Mirror {
+            queue: (names.of(self.tenant), names.of(self.command)),
+            spread: judged::Spread { home: home.0, shards, last_key: (halves(last_session), last_sequence) },
+            rules: self.policy.translate(names),
+            pause: self.pause.map(|pause| (pause.remaining.translate(names), pause.reason.translate(names))),
         }
     }
 }

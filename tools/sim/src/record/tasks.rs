@@ -9,7 +9,7 @@ use queue::outcome::Grant;
 use queue::{LeaseToken, Payload, State, TaskId, TaskKey, TaskView};
 
 use crate::record::names::Names;
-use crate::record::translate::Translate;
+use crate::record::translate::{Translate, halves};
 
 impl Translate<judged::Task> for TaskId {
     fn translate(&self, _: &mut Names) -> judged::Task {
@@ -91,7 +91,7 @@ impl Translate<judged::Lease> for LeaseRef<'_> {
 impl Translate<judged::SessionKey> for SessionKey {
     fn translate(&self, names: &mut Names) -> judged::SessionKey {
         let session = names.of(&format!("session {:x}", u128::from_be_bytes(self.session)));
-        judged::SessionKey { session, sequence: self.sequence, floor: self.floor }
+        judged::SessionKey { session, id: halves(self.session), sequence: self.sequence, floor: self.floor }
     }
 }
 

@@ -101,3 +101,9 @@ impl Translate<u64> for usize {
 pub(crate) fn position(at: Position) -> judged::Position {
     judged::Position { shard: at.shard.0, term: at.term.0 as u32, index: at.index.0 }
 }
+
+/// Translates the id of a producer session.
+pub(crate) fn halves(session: [u8; 16]) -> [u64; 2] {
+    let id = u128::from_be_bytes(session);
+    [(id >> u64::BITS) as u64, id as u64]
+}

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use crate::time::Time;
-use crate::v1::topic::{TenantLimits, Topic, TopicPolicy};
+use crate::v1::topic::{TenantLimits, Topic, WholePolicy};
 
 /// The statistics of a queue. A queue that has never had a task is empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -55,8 +55,11 @@ pub struct Queue {
     pub cancelled_total: u64,
     /// The number of leases that have expired so far.
     pub expired_total: u64,
-    /// The shard that stores the queue.
+    /// The shard that stores the queue. For a spread queue, the one with its policy and its keys.
     pub shard: u16,
+    /// Whether its tasks are spread over all shards.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub spread: bool,
     /// New tasks per second, over the last 10 seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_per_second: Option<PerSecond>,
@@ -167,7 +170,7 @@ pub struct QueuePage {
 /// A whole policy. With the header `Codeq-Payload: json`, no field is required.
 #[derive(Clone, Debug, JsonSchema)]
 #[schemars(inline, extend("required" = ["priorityTiers", "maxAttempts", "deadLetterTopicRef"]))]
-pub struct NewTopicPolicy(pub TopicPolicy);
+pub struct NewTopicPolicy(pub WholePolicy);
 
 /// The fields of a `TopicPolicy` to change. `null` removes a field.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -176,7 +179,7 @@ pub struct TopicChanges(#[schemars(schema_with = "changes_of_policy")] pub Map<S
 /// Returns the schema of a policy in which every member can be `null`.
 fn changes_of_policy(_: &mut SchemaGenerator) -> Schema {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-    let mut schema = settings.into_generator().subschema_for::<TopicPolicy>().to_value();
+    let mut schema = settings.into_generator().subschema_for::<WholePolicy>().to_value();
     allow_null_members(&mut schema);
     schema.try_into().expect("it is still an object")
 }

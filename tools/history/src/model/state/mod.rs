@@ -15,7 +15,7 @@ use self::exchange::Exchange;
 use self::limiter::{Access, Limiter, RateUsage, Tenant};
 use self::schedule::{ScheduleKey, ScheduleState};
 use crate::record::{
-    Answer, BatchLimits, Call, Create, Digest, Held, Name, OptionValues, Options, Policy, Run, State, Totals,
+    Answer, BatchLimits, Call, Create, Digest, Held, Name, OptionValues, Options, Policy, Run, Spread, State, Totals,
 };
 
 /// The queues of one shard.
@@ -59,6 +59,8 @@ pub struct Model {
     /// Producer sessions by tenant and name, also those that have expired.
     pub(crate) sessions: BTreeMap<(Name, Name), Session>,
     pub(crate) queues: BTreeMap<Queue, QueueState>,
+    /// The spread queues, also deleted ones.
+    pub(crate) spread: BTreeMap<Queue, Spread>,
     pub(crate) tenants: BTreeMap<Name, Tenant>,
     /// The quotas in tasks and in bytes, by tenant. `None` has the default.
     pub(crate) quotas: BTreeMap<Option<Name>, [Option<u64>; 2]>,
@@ -181,6 +183,7 @@ pub(crate) struct Binding {
 
 #[derive(Clone, Default)]
 pub(crate) struct Session {
+    pub(crate) id: [u64; 2],
     pub(crate) floor: u64,
     /// The key of its first task, and the entry of its last one.
     pub(crate) first: u64,
@@ -272,6 +275,7 @@ impl Model {
             bindings: VecDeque::new(),
             sessions: BTreeMap::new(),
             queues: BTreeMap::new(),
+            spread: BTreeMap::new(),
             tenants: BTreeMap::new(),
             quotas: BTreeMap::new(),
             payload_bytes: BTreeMap::new(),

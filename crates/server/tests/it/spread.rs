@@ -1,0 +1,231 @@
+//! Queues that are spread over four shards.
+
+use std::collections::BTreeSet;
+
+use config::settings::Settings;
+use harness::until;
+use queue::TaskId;
+use serde_json::{Value, json};
+
+use crate::bulk::{claim, ended, numbers};
+use crate::client::{Client, Response, text};
+use crate::events::Stream;
+use crate::server::{Running, settings, settings_in};
+
+async fn start(mut settings: Settings) -> (Running, Client) {
+    settings.node.shards = 4;
+    let server = Running::start(settings).await;
+    let client = server.client();
+    (server, client)
+}
+
+async fn patch(client: &Client, command: &str, changes: Value) -> Response {
+    client.send("PATCH", &format!("/v1/codeq/admin/topics/{command}"), Some(changes.to_string().as_bytes())).await
+}
+
+async fn spread_mail(client: &Client) {
+    assert_eq!(patch(client, "mail", json!({"spread": true})).await.expect(201)["policy"], json!({"spread": true}));
+}
+
+async fn read(client: &Client, path: &str) -> Value {
+    client.get(&format!("/v1/codeq{path}")).await.expect(200)
+}
+
+/// Creates `count` tasks of `mail` one by one, each with the fields for its number.
+async fn fill(client: &Client, count: u64, fields: impl Fn(u64) -> Value) -> Vec<String> {
+    let mut ids = Vec::new();
+    for number in 0..count {
+        let mut task = fields(number);
+        (task["command"], task["payload"]) = (json!("mail"), json!(number));
+        ids.push(client.create(task).await);
+    }
+    ids
+}
+
+fn plain(_: u64) -> Value {
+    json!({})
+}
+
+/// Returns the fields of a task in this run of a producer session.
+fn in_session(run: u64) -> Value {
+    let key = format!("codeq-session:{:032x}:{}:1", 7, run * 128 + 1);
+    json!({"command": "mail", "payload": run, "idempotencyKey": key})
+}
+
+async fn create_together(client: &Client, tasks: impl Iterator<Item = Value>) -> Vec<String> {
+    let created = client.post("/tasks/batch", json!({"tasks": Vec::from_iter(tasks)})).await.expect(200);
+    created["results"].as_array().expect("a list").iter().map(|item| text(&item["task"], "id").to_owned()).collect()
+}
+
+fn shard_count(ids: &[String]) -> usize {
+    ids.iter().map(|id| id.parse::<TaskId>().expect("an id").shard).collect::<BTreeSet<_>>().len()
+}
+
+/// Goal: counts, lists, live figures, metrics and purges show one queue.
+#[tokio::test]
+async fn readers_see_one_queue() {
+    let (server, client) = start(settings()).await;
+    spread_mail(&client).await;
+    assert_eq!(read(&client, "/queues?nonEmpty=true").await["queues"], json!([]));
+    assert_eq!(shard_count(&fill(&client, 12, plain).await), 4);
+    for _ in 0..4 {
+        claim(&client, "mail").await.expect("a task is ready");
+    }
+    let figures = |queue: &Value| json!([queue["spread"], queue["ready"], queue["enqueuedTotal"], queue["consumers"]]);
+    let queue = read(&client, "/queues/mail?include=ages").await;
+    assert_eq!(figures(&queue), json!([true, 8, 12, 1]));
+    assert_eq!(queue["readyAges"].as_array().unwrap().iter().filter_map(|age| age["count"].as_u64()).sum::<u64>(), 8);
+    for path in ["/queues", "/queues?nonEmpty=true", "/queues?order=-ready"] {
+        let listed =
+            async || Vec::from_iter(read(&client, path).await["queues"].as_array().unwrap().iter().map(figures));
+        until(path, listed, |listed| *listed == [figures(&queue)]).await;
+    }
+    assert_eq!(read(&client, "/admin/topics").await["topics"].as_array().unwrap().len(), 1);
+    client.until_metric(r#"codeq_queue_depth{command="mail",queue="ready"}"#, 8.0).await;
+    let ready = read(&client, "/tasks?command=mail&state=READY&order=queue&consistency=linearizable").await;
+    assert_eq!(ready["tasks"].as_array().unwrap().len(), 8);
+    let purge = client.post("/queues/mail/purge", json!({"confirm": "mail"})).await.expect(202);
+    assert_eq!(numbers(&ended(&client, &purge).await), [8, 8, 0]);
+    assert_eq!(client.depths("mail").await, [0, 0, 4, 0]);
+    server.stop().await;
+}
+
+/// Goal: an urgent task comes first from every shard, and the tasks of one request stay together.
+#[tokio::test]
+async fn claims_find_the_most_urgent_shard() {
+    let (server, client) = start(settings()).await;
+    spread_mail(&client).await;
+    fill(&client, 8, plain).await;
+    for _ in 0..4 {
+        let urgent = fill(&client, 1, |_| json!({"priority": 9})).await;
+        assert_eq!(claim(&client, "mail").await.unwrap()["id"], urgent[0]);
+        claim(&client, "mail").await.expect("a task is ready");
+    }
+    assert_eq!(shard_count(&create_together(&client, (0..20).map(|_| json!({"command": "mail"}))).await), 1);
+    server.stop().await;
+}
+
+/// Goal: a claim and a stream of events that began before the spreading cover all shards, and each event comes once.
+#[tokio::test]
+async fn waiting_clients_follow_the_spreading() {
+    let (server, client) = start(settings()).await;
+    let path = "/events?command=mail&type=task.created&type=queue.paused";
+    let mut events = Stream::begin(&server, path, &[]).await;
+    let claims = [(); 4].map(|()| {
+        let (client, claim) = (client.clone(), json!({"commands": ["mail"], "waitSeconds": 30}));
+        tokio::spawn(async move { client.post("/tasks/claim", claim).await.expect(200) })
+    });
+    client.until_waiting(4).await;
+    spread_mail(&client).await;
+    client.post("/queues/mail/pause", json!({})).await.expect(200);
+    assert_eq!(events.next().await.unwrap().kind, "queue.paused");
+    client.post("/queues/mail/resume", json!({})).await.expect(200);
+    assert_eq!(shard_count(&fill(&client, 4, plain).await), 4);
+    for claim in claims {
+        claim.await.unwrap();
+        assert_eq!(events.next().await.unwrap().kind, "task.created");
+    }
+    server.stop().await;
+}
+
+/// Goal: every kind of key finds its tasks from before the spreading, and later runs of a session use all shards.
+#[tokio::test]
+async fn keys_keep_their_tasks() {
+    let (server, client) = start(settings()).await;
+    let kinds: [fn(u64) -> Value; 4] = [
+        in_session,
+        |number| json!({"idempotencyKey": format!("plain-{number}")}),
+        |number| json!({"idempotencyKey": format!("unique-{number}"), "idempotencyMode": "untilEnded"}),
+        |number| json!({"idempotencyKey": format!("both-{number}"), "orderingKey": "a"}),
+    ];
+    let mut before = Vec::new();
+    for fields in kinds {
+        before.push(fill(&client, 4, fields).await);
+    }
+    spread_mail(&client).await;
+    for (fields, first) in kinds.into_iter().zip(&before) {
+        assert_eq!(fill(&client, 4, fields).await, *first);
+    }
+    before.push(fill(&client, 4, |_| json!({"orderingKey": "a"})).await);
+    assert_eq!(shard_count(&before.concat()), 1);
+    let later = create_together(&client, (4..8).map(in_session)).await;
+    assert_eq!(shard_count(&later), 4);
+    assert_eq!(fill(&client, 8, in_session).await[4..], later);
+    server.stop().await;
+}
+
+/// Goal: the policy and the pause hold in every shard, and a deletion needs all shards empty and keeps the keys.
+#[tokio::test]
+async fn changes_reach_every_shard() {
+    let (server, client) = start(settings()).await;
+    client.post("/queues/mail/pause", json!({})).await.expect(200);
+    spread_mail(&client).await;
+    assert_eq!(patch(&client, "mail", json!({"maxAttempts": 2})).await.expect(200)["version"], 2);
+    let ids = fill(&client, 4, in_session).await;
+    assert!(claim(&client, "mail").await.is_none());
+    let resumed = client.post("/queues/mail/resume", json!({})).await.expect(200);
+    assert_eq!((&resumed["ready"], &resumed["paused"]), (&json!(4), &json!(false)));
+    for _ in &ids {
+        client.send("DELETE", "/v1/codeq/queues/mail", None).await.problem(409, "queue_not_empty");
+        let task = claim(&client, "mail").await.expect("a task is ready");
+        assert_eq!(task["maxAttempts"], 2);
+        client
+            .post(&format!("/tasks/{}/result", text(&task, "id")), json!({"status": "COMPLETED", "result": {}}))
+            .await
+            .expect(200);
+    }
+    assert_eq!(client.send("DELETE", "/v1/codeq/queues/mail", None).await.status, 204);
+    assert_eq!(read(&client, "/queues").await["queues"], json!([]));
+    assert_eq!(fill(&client, 4, in_session).await, ids);
+    server.stop().await;
+}
+
+/// Goal: a field that needs one shard is refused by name, whether it comes before the spreading or after it.
+#[tokio::test]
+async fn limits_of_one_shard_are_refused_by_name() {
+    let (server, client) = start(Settings { spreads_queues: true, ..settings() }).await;
+    fill(&client, 1, plain).await;
+    for (field, policy) in [
+        ("maxConsumers", json!({"maxConsumers": 1})),
+        ("limits.maxPending", json!({"limits": {"maxPending": 1}})),
+        ("limits.maxInFlight", json!({"limits": {"maxInFlight": 1}})),
+        ("limits.maxInFlightPerKey", json!({"limits": {"maxInFlightPerKey": 1}})),
+        ("limits.claimIntervalSeconds", json!({"limits": {"claimIntervalSeconds": 90, "claimBurst": 1}})),
+        ("limits.claimsPerMinutePerKey", json!({"limits": {"claimsPerMinutePerKey": 1, "claimBurstPerKey": 1}})),
+    ] {
+        assert_eq!(patch(&client, "mail", policy.clone()).await.problem(422, "policy_invalid")["field"], field);
+        patch(&client, field, policy).await.expect(201);
+        assert_eq!(patch(&client, field, json!({"spread": true})).await.problem(422, "policy_invalid")["field"], field);
+    }
+    assert_eq!(
+        patch(&client, "mail", json!({"spread": false})).await.problem(422, "policy_invalid")["field"],
+        "spread"
+    );
+    patch(&client, "mail", json!({"limits": {"maxPayloadBytes": 100}})).await.expect(201);
+    server.stop().await;
+}
+
+/// Goal: the setting spreads only new queues whose policies allow it, from their first request on, and for good.
+#[tokio::test]
+async fn the_setting_spreads_only_new_queues() {
+    let folder = tempfile::tempdir().unwrap();
+    let (server, client) = start(settings_in(folder.path())).await;
+    client.create(json!({"command": "old", "payload": 1})).await;
+    patch(&client, "exact", json!({"spread": false})).await.expect(201);
+    patch(&client, "limited", json!({"maxConsumers": 1})).await.expect(201);
+    server.stop().await;
+
+    let (server, client) = start(Settings { spreads_queues: true, ..settings_in(folder.path()) }).await;
+    for command in ["old", "exact", "limited"] {
+        client.create(json!({"command": command, "payload": 1})).await;
+        assert_eq!(read(&client, &format!("/queues/{command}")).await["spread"], Value::Null, "{command}");
+    }
+    let ids = create_together(&client, (0..4).map(in_session)).await;
+    assert_eq!(shard_count(&ids), 4);
+    server.stop().await;
+
+    let (server, client) = start(settings_in(folder.path())).await;
+    assert_eq!(fill(&client, 4, in_session).await, ids);
+    assert_eq!(shard_count(&fill(&client, 4, plain).await), 4);
+    server.stop().await;
+}
