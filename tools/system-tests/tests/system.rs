@@ -26,6 +26,7 @@ faults! {
     starts: Starts,
     kill_leader: KillLeader,
     kill_leader_of_shards: KillLeaderOfShards,
+    kill_leader_of_spread: KillLeaderOfSpread,
     stop_leader: StopLeader,
     rolling: Rolling,
     pause: Pause,

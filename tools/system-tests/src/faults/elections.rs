@@ -12,9 +12,11 @@ use crate::faults::run::{Run, calm};
 const AFTER_STOP: Duration = Duration::from_millis(300);
 
 /// Kills the leader with SIGKILL. Returns the longest gap between acknowledged writes to a queue, for each round.
-pub(super) fn kill_leader(run: &Run, scenario: &str, shards: u16) -> Result<Vec<Duration>> {
+pub(super) fn kill_leader(run: &Run, scenario: &str, options: &[(&str, &str)]) -> Result<Vec<Duration>> {
     let mut cluster = Cluster::new(run.codeq(), scenario, false)?;
-    cluster.option("--shards", &shards.to_string());
+    for (flag, value) in options {
+        cluster.option(flag, value);
+    }
     let mut rng = run.rng();
     let outages = run.under_load(&mut cluster, |cluster, shared| {
         let mut outages = Figures::default();

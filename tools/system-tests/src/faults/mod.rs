@@ -45,6 +45,8 @@ pub enum Scenario {
     KillLeader,
     /// The same with four shards.
     KillLeaderOfShards,
+    /// The same with queues that are spread over the four shards.
+    KillLeaderOfSpread,
     /// Stop the leader with SIGTERM and restart it.
     StopLeader,
     /// Stop and restart each node in turn with SIGTERM, the leader last.
@@ -106,7 +108,7 @@ pub fn test(scenario: Scenario) -> Result<()> {
 }
 
 /// Runs `rounds` rounds of one scenario, always with the same plan, and returns one duration per round. `KillLeader`,
-/// `KillLeaderOfShards` and `StopLeader`: the longest gap between acknowledged writes. `Transfers`: the
+/// its variants and `StopLeader`: the longest gap between acknowledged writes. `Transfers`: the
 /// length of the transfer. `Elections`: with one group, from the election until its timeline is complete on every
 /// running node. `Wipe`: from the start of a node without data until it votes. Other scenarios return nothing.
 ///
@@ -133,8 +135,11 @@ fn one(scenario: Scenario, run: &Run) -> Result<Vec<Duration>> {
     let done = match scenario {
         Scenario::KillServer => single::kill_server(run).map(nothing),
         Scenario::Starts => starts::starts(run).map(nothing),
-        Scenario::KillLeader => elections::kill_leader(run, &name, 1),
-        Scenario::KillLeaderOfShards => elections::kill_leader(run, &name, 4),
+        Scenario::KillLeader => elections::kill_leader(run, &name, &[]),
+        Scenario::KillLeaderOfShards => elections::kill_leader(run, &name, &[("--shards", "4")]),
+        Scenario::KillLeaderOfSpread => {
+            elections::kill_leader(run, &name, &[("--shards", "4"), ("--spread-queues", "true")])
+        }
         Scenario::StopLeader => elections::stop_leader(run),
         Scenario::Rolling => elections::rolling(run).map(nothing),
         Scenario::Pause => pauses::pause(run).map(nothing),

@@ -33,6 +33,7 @@ pub(super) fn power_loss(run: &Run) -> Result<()> {
 
     let mut cluster = Cluster::new(run.codeq(), "power-loss", false)?;
     cluster.option("--shards", "4");
+    cluster.option("--spread-queues", "true");
     let disks = mounted(&mut cluster, DISK_BYTES)?;
     let mut rng = run.rng();
     let mut recoveries = Figures::default();

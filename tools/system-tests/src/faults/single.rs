@@ -24,7 +24,7 @@ const START_LIFE_MS: u64 = 120;
 pub(super) fn kill_server(run: &Run) -> Result<()> {
     let folder = Folder::new("kill")?;
     let data = folder.within("data");
-    let options = [OPTIONS, &["--shards", "2"]].concat();
+    let options = [OPTIONS, &["--shards", "2", "--spread-queues", "true"]].concat();
     let mut rng = run.rng();
     let mut restarts = Figures::default();
     let shared = Shared::new(COMMANDS, &[]);

@@ -312,7 +312,10 @@ impl<'a> Connection<'a> {
             "command": command, "payload": payload_of(number), "priority": number % 10, "maxAttempts": 1000,
         });
         if keyed {
-            body["idempotencyKey"] = json!(format!("key-{number}"));
+            // In a spread queue, only the keys of sessions leave the home. Their floor stays, for late repeats.
+            let in_session = format!("codeq-session:{:032x}:{}:1", number / 1_000, number % 1_000 + 1);
+            let is_in_session = (number / self.shared.commands).is_multiple_of(2);
+            body["idempotencyKey"] = json!(if is_in_session { in_session } else { format!("key-{number}") });
         }
         body
     }

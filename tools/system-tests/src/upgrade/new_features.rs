@@ -1,6 +1,8 @@
 //! The features of version 0.5, on data of 0.4: they wait while a member is older, and work after the upgrade.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
 use harness::{PATIENCE, eventually};
@@ -14,7 +16,7 @@ use crate::upgrade::workflow::batch_path;
 const GROUPS: &str = "/v1/codeq/dlq/groups?command=new-groups&consistency=linearizable";
 const SCHEDULE: &str = "/v1/codeq/schedules/new-owned/yearly";
 
-/// A failed batch, a delayed task, and two dead letters that differ in a status code.
+/// A failed batch, a delayed task, two dead letters that differ in a status code, and a queue to spread.
 pub(super) struct NewFeatures {
     servers: Vec<SocketAddr>,
     /// The path of the batch.
@@ -37,6 +39,7 @@ impl NewFeatures {
         client.exhaust("new-skip", "planned")?;
         eventually(PATIENCE, || expect(&client.get(&batch)?, "/state", &json!("FAILED")))?;
         client.create("new-delayed", json!({ "command": "new-delayed", "payload": 1, "delaySeconds": 86_400 }))?;
+        create_in_session(&client, 0..4)?;
         for status in [402, 503] {
             let task = json!({ "command": "new-groups", "payload": 1, "maxAttempts": 2 });
             client.create(&format!("new-groups-{status}"), task)?;
@@ -47,7 +50,7 @@ impl NewFeatures {
         Ok(NewFeatures { servers: servers.to_vec(), batch, fingerprint })
     }
 
-    fn requests(&self) -> [(&'static str, String, Value); 4] {
+    fn requests(&self) -> [(&'static str, String, Value); 5] {
         let delayed = json!({ "filter": { "command": "new-delayed" }, "states": ["DELAYED"] });
         let schedule = json!({ "command": "new-owned", "name": "yearly", "cron": "@yearly", "task": { "payload": 1 } });
         [
@@ -55,6 +58,7 @@ impl NewFeatures {
             ("POST", format!("{}/skip", self.batch), json!({ "task": "dead" })),
             ("POST", "/v1/codeq/tasks/retry".to_owned(), delayed),
             ("PUT", "/v1/codeq/schedule-owners/shop".to_owned(), json!({ "schedules": [schedule] })),
+            ("PATCH", "/v1/codeq/admin/topics/new-spread".to_owned(), json!({ "spread": true })),
         ]
     }
 
@@ -99,6 +103,7 @@ impl NewFeatures {
         client.complete(&join, &json!({}))?;
         eventually(PATIENCE, || expect(&client.get(&self.batch)?, "/state", &json!("SUCCEEDED")))?;
         client.complete(&client.claim("new-delayed")?, &json!({}))?;
+        check_spread(&client)?;
         expect(&client.get(SCHEDULE)?, "/owner", &json!("shop"))?;
         self.servers.iter().try_for_each(|server| {
             let client = Retrying(vec![*server]);
@@ -111,6 +116,25 @@ impl NewFeatures {
             check_selects(&client, &self.fingerprint, 2)
         })
     }
+}
+
+/// Creates one task in each of these runs of a producer session. Returns the shards in their ids.
+fn create_in_session(client: &Retrying, runs: Range<u64>) -> Result<BTreeSet<String>> {
+    let create = |run| {
+        // The sequences exceed those of the load, which stay in the home of the queue.
+        let key = format!("codeq-session:{:032x}:{}:1", u128::MAX, 10_000 + run * 128);
+        let task = client.create(&key, json!({ "command": "new-spread", "payload": 1 }))?;
+        Ok(task["id"].as_str().and_then(|id| id.split('-').nth(2)).context("the task has no id")?.to_owned())
+    };
+    runs.map(create).collect()
+}
+
+/// Checks that repeats find the tasks from before the upgrade, and that workers get new ones from all shards.
+fn check_spread(client: &Retrying) -> Result<()> {
+    let (old, new) = (create_in_session(client, 0..4)?, create_in_session(client, 4..8)?);
+    ensure!((old.len(), new.len()) == (1, 4), "the old tasks are in the shards {old:?}, and the new ones in {new:?}");
+    expect(&client.get("/v1/codeq/queues/new-spread")?, "/ready", &json!(8))?;
+    (0..8).try_for_each(|_| client.complete(&client.claim("new-spread")?, &json!({})))
 }
 
 fn check_selects(client: &Retrying, fingerprint: &str, count: usize) -> Result<()> {
