@@ -25,6 +25,7 @@ type Queue struct {
 	Paused           bool      `json:"paused"`
 	PauseReason      string    `json:"pauseReason"`
 	PausedUntil      time.Time `json:"pausedUntil"`
+	Spread           bool      `json:"spread"`
 }
 
 func queuePath(name string) string { return queuesPath + "/" + url.PathEscape(name) }

@@ -35,6 +35,7 @@ export interface QueueStats {
   pauseReason?: string;
   pausedBy?: string;
   pausedUntil?: string;
+  spread?: boolean;
 }
 
 /** The policy of a queue, with the names and units of the server. An absent member leaves the decision to its settings. */
@@ -44,6 +45,8 @@ export interface QueuePolicy {
   lease?: { defaultSeconds?: number; minSeconds?: number; maxSeconds?: number };
   maxRunSeconds?: number;
   maxConsumers?: number;
+  /** Whether to spread the queue over all shards, which cannot be undone. */
+  spread?: boolean;
   limits?: {
     maxInFlight?: number;
     maxInFlightPerKey?: number;

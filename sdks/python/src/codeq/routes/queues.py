@@ -36,6 +36,7 @@ class Queue:
     oldest_ready_age_ms: int | None = None
     pause_reason: str | None = None
     paused_until: datetime | None = None
+    spread: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -98,6 +99,8 @@ class Policy:
     idempotency_window_seconds: float | None = None
     retention_seconds: int | None = None
     retention: Retention | None = None
+    spread: bool | None = None
+    """Whether to spread the queue over all shards, which cannot be undone."""
 
 
 @dataclass(frozen=True, kw_only=True)
