@@ -26,6 +26,8 @@ x-environment: &environment
   LOG_LEVEL: warn
   PERSISTENCE_PROVIDER: sqlite
   PERSISTENCE_CONFIG: '{"path":"/var/lib/codeq/pebble","numShards":${CODEQ_SHARDS:-1},"fsyncOnCommit":${CODEQ_FSYNC:-true}}'
+  # As in codeQ, each queue uses all shards.
+  CODEQ_SPREAD_QUEUES: ${CODEQ_SPREAD_QUEUES:-true}
   RAFT_ENABLED: "true"
   RAFT_MUX_ENABLED: "true"
   RAFT_PEERS: node-a=node-a:7000,node-b=node-b:7000,node-c=node-c:7000
