@@ -2218,8 +2218,10 @@ export interface components {
       retrying: number;
       /** @description The last five minutes. Only with `include=series`. */
       series?: components["schemas"]["QueueSeries"];
-      /** @description The shard that stores the queue. */
+      /** @description The shard that stores the queue. For a spread queue, the one with its policy and its keys. */
       shard: number;
+      /** @description Whether its tasks are spread over all shards. */
+      spread?: boolean;
       /** @description The tenant. */
       tenantId: string;
       /**
@@ -3495,6 +3497,8 @@ export interface components {
       } | null;
       /** @description How long ended tasks are kept, in seconds. */
       retentionSeconds?: number | null;
+      /** @description `true` spreads the queue over all shards, which cannot be undone. Its order is then approximate, and its only limit can be `maxPayloadBytes`. `false` keeps a new queue in one shard despite the setting `spreadQueues`. */
+      spread?: boolean | null;
     };
     /** @description The length of leases, 0.1 seconds to 7 days. */
     TopicLease: {
@@ -3569,6 +3573,8 @@ export interface components {
       retention?: components["schemas"]["TopicRetention"];
       /** @description How long ended tasks are kept, in seconds. */
       retentionSeconds?: number;
+      /** @description `true` spreads the queue over all shards, which cannot be undone. Its order is then approximate, and its only limit can be `maxPayloadBytes`. `false` keeps a new queue in one shard despite the setting `spreadQueues`. */
+      spread?: boolean | null;
     };
     /** @description How long ended tasks are kept, in seconds. */
     TopicRetention: {

@@ -18,7 +18,7 @@ interface Rule {
   /** Flag of `codeq queue policy set`. */
   flag: string;
   /** `interval`: a limit in whole seconds. */
-  kind: "limit" | "interval" | "count" | "seconds" | "text" | "numbers";
+  kind: "limit" | "interval" | "count" | "seconds" | "text" | "numbers" | "flag";
   /** Member that decides without a value. */
   general?: string;
   /** Setting that decides without a value. */
@@ -107,13 +107,22 @@ const GROUPS: readonly { title: string; rules: readonly Rule[] }[] = [
       rule("deadLetterTopicRef", "Label of dead letters", "dead-letter-label", "text"),
     ],
   },
+  {
+    title: "Shards",
+    rules: [
+      rule("spread", "Spread over all shards", "spread", "flag", {
+        options: ["true", "false"],
+        hint: "Ends the exact order, and cannot be undone",
+      }),
+    ],
+  },
 ];
 const RULES = GROUPS.flatMap((group) => group.rules);
 
 /** What the fields of the form hold, by the paths of their rules. Empty: the policy does not decide. */
 type Texts = Readonly<Record<string, string>>;
 
-type Value = string | number | readonly number[];
+type Value = string | boolean | number | readonly number[];
 
 /** The first text that is not empty. */
 const first = (...texts: readonly (string | undefined)[]): string | undefined =>
@@ -137,6 +146,7 @@ function textsOf(policy: TopicPolicy | undefined): Texts {
 function valueOf({ kind }: Rule, text: string): Value | undefined {
   if (text === "") return undefined;
   if (kind === "text") return text;
+  if (kind === "flag") return text === "true";
   if (kind === "numbers") return text.split(",").map(Number);
   return isDuration(kind) ? secondsIn(text) : Number(text);
 }
@@ -292,7 +302,7 @@ function RuleList({ queue, topic, settings }: Loaded & { queue: Queue }): JSX.El
   return (
     <div class="body wide-facts">
       <Facts>
-        {RULES.filter((one) => !LIMITS.includes(one)).map((one) => {
+        {RULES.filter((one) => !LIMITS.includes(one) && one.kind !== "flag").map((one) => {
           const own = first(texts[one.path], texts[one.general ?? ""]);
           const setting = settings.find(({ name }) => name === one.setting);
           const value = first(own, setting?.value);
@@ -310,7 +320,7 @@ function RuleList({ queue, topic, settings }: Loaded & { queue: Queue }): JSX.El
           {count(queue.enqueuedTotal)} created, {count(queue.completedTotal)} completed, {count(queue.failedTotal)}{" "}
           failed
         </Fact>
-        <Fact name="Shard">{queue.shard}</Fact>
+        <Fact name="Shard">{queue.spread === true ? "Spread over all" : queue.shard}</Fact>
       </Facts>
     </div>
   );
@@ -323,13 +333,13 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
   const [texts, setTexts] = useState(before);
   const changed = RULES.filter((one) => texts[one.path] !== before[one.path]);
   const advice = first(...changed.map((one) => adviceFor(one, texts[one.path] ?? "")));
-  const none = { limit: "none", interval: "none", count: "none", seconds: "0s", text: "", numbers: "" };
+  const none = { limit: "none", interval: "none", count: "none", seconds: "0s", text: "", numbers: "", flag: "" };
   const flags = changed.map((one) => ` ${one.flag} ${quoted(first(texts[one.path]) ?? none[one.kind])}`);
-  // No flag removes the priorities.
-  const hasCommand = !changed.some((one) => one.kind === "numbers" && texts[one.path] === "");
+  // No flag removes the priorities or `spread`.
+  const hasCommand = !changed.some((one) => ["numbers", "flag"].includes(one.kind) && texts[one.path] === "");
   const placeholder = (one: Rule): string => {
     const setting = settingOf(one) ?? (LIMITS.includes(one) ? "No limit" : "");
-    return one.options === undefined ? setting : `${setting} (setting)`;
+    return one.options === undefined || setting === "" ? setting : `${setting} (setting)`;
   };
   const shown = (one: Rule, text: string | undefined): string => first(text, placeholder(one)) ?? "no value";
   return (
