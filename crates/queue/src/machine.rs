@@ -32,6 +32,7 @@ use crate::task::store::TaskStore;
 use crate::types::admission::Footprint;
 use crate::types::batch_limits::BatchLimits;
 use crate::types::batches::BatchOp;
+use crate::types::id::shard_of;
 use crate::types::op::Op;
 use crate::types::outcome::Outcome;
 use crate::types::policy::Policy;
@@ -47,6 +48,8 @@ pub struct QueueMachine {
     node_limits: NodeLimits,
     /// The settings of this node. When it becomes leader, it makes them the settings of the shard. Not replicated.
     own_policy: Option<Policy>,
+    /// The number of shards of the cluster. Apply does not use it.
+    shard_count: u16,
 }
 
 impl QueueMachine {
@@ -95,6 +98,11 @@ impl QueueMachine {
         self.own_policy = Some(policy);
     }
 
+    /// Sets the number of shards, so that this one can refuse the tasks of queues that it does not have.
+    pub fn set_shard_count(&mut self, shard_count: u16) {
+        self.shard_count = shard_count;
+    }
+
     /// Returns the shard.
     pub fn shard(&self) -> ShardId {
         self.store.ids().shard
@@ -115,6 +123,17 @@ impl QueueMachine {
     fn references(&self) -> Option<References<'_>> {
         let references = References { store: &self.store, schedules: &self.features.schedules };
         self.store.has_paged(Scope::Ended).then_some(references)
+    }
+
+    /// Returns whether an operation creates a task that no claim would find here. Only a restore undoes a spreading,
+    /// and a node that lags behind it still sends tasks to all shards.
+    fn is_misrouted(&self, operation: &[u8]) -> bool {
+        let is_foreign = |tenant, command| {
+            self.store.parts().get(tenant, command).is_none()
+                && shard_of(tenant, command, self.shard_count) != self.shard()
+        };
+        let can_be = self.shard_count > 1 && self.epochs().len() > 1 && is_creation(operation);
+        can_be && plain_creation(operation).is_ok_and(|create| is_foreign(create.tenant, create.command))
     }
 
     fn capacity(&self) -> Capacity<'_> {
@@ -294,7 +313,7 @@ impl StateMachine for QueueMachine {
         let mut features = Features::default();
         features.restore(rows, store.ids())?;
         features.held.yield_to(features.bulk.awaited());
-        Ok(QueueMachine { store, features, node_limits: NodeLimits::default(), own_policy: None })
+        Ok(QueueMachine { store, features, node_limits: NodeLimits::default(), own_policy: None, shard_count: 1 })
     }
 
     fn renew(
@@ -438,7 +457,8 @@ impl StateMachine for QueueMachine {
     }
 
     fn refuse(&self, operation: &[u8]) -> Option<Outcome> {
-        self.capacity().refusal(operation).map(Outcome::Rejected)
+        let misrouted = self.is_misrouted(operation).then_some(Rejection::WrongShard);
+        misrouted.or_else(|| self.capacity().refusal(operation)).map(Outcome::Rejected)
     }
 
     fn found_nothing(&self, outcome: &Outcome) -> bool {

@@ -298,9 +298,11 @@ fn hooks(
         memory: limits.memory_budget.map_or(u64::MAX, |budget| budget / SAVE_PART / u64::from(settings.node.shards)),
         disk: DiskDefaults::of(&settings.node.data, settings.node.shards).save_bytes,
     };
+    let shard_count = settings.node.shards;
     Hooks {
         prepare: Box::new(move |machine: &mut QueueMachine| {
             machine.set_own_policy(policy);
+            machine.set_shard_count(shard_count);
             machine.limit_live_tasks(limits.live_tasks_max);
             machine.limit_batch_memory(batch_bytes);
             machine.limit_payload_memory(payload_bytes);

@@ -203,7 +203,7 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::NoSpace, detail).retry_after(60_000)
         }
         Rejection::WrongShard => {
-            let detail = "the queue is being spread, and has not reached all shards of this node; retry the request";
+            let detail = "this node does not know the current shards of the queue yet; retry the request";
             Problem::new(Code::Overloaded, detail).retry_after(1000)
         }
         Rejection::IsSpread => Problem::new(Code::PolicyInvalid, "a spread queue cannot have this policy"),

@@ -18,6 +18,7 @@ mod saves;
 mod schedules;
 mod scripts;
 mod sessions;
+mod spread;
 mod support;
 mod waiting;
 mod workflows;
