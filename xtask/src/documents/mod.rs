@@ -104,6 +104,7 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/operate/security.md",
     "docs/operate/backups.md",
     "docs/operate/move.md",
+    "docs/operate/shards.md",
     "docs/operate/failures.md",
     "docs/operate/observe.md",
     "docs/operate/elections.md",

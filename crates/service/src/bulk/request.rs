@@ -351,7 +351,7 @@ mod tests {
     #[test]
     fn requests_are_understood() {
         let Request { plan, takes_all, .. } = read(BulkKind::DeadRedrive, None, "").expect("everything is asked for");
-        assert!(takes_all && plan.commands().is_empty() && plan.shards(4).len() == 4);
+        assert!(takes_all && plan.commands().is_empty() && plan.filter.commands.is_none());
         assert_eq!(plan.rate, 100);
         let request = r#"{"filter": {"command": ["a", "b"], "attempts": 3, "errorContains": "No"}, "attempts": "keep",
             "priority": 9, "delaySeconds": 1.5, "ratePerSecond": 500, "dryRun": true}"#;
