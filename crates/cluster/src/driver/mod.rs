@@ -360,6 +360,7 @@ impl<S: StateMachine> Driver<S> {
             return;
         }
         self.examine(now);
+        self.state.repeat_compensations(now.mono);
         self.abort_silent_restore(now);
         self.log_status(now);
         self.publish(self.stage());

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use base::ShardId;
 use base::machine::StateMachine;
-use replica::{Event, Reply, Unavailable};
+use base::{Mono, ShardId};
+use replica::{Event, Operations, Reply, Unavailable};
 use tokio::sync::oneshot;
 
 use crate::peer::links::{Forward, Link};
+use crate::requests::compensations::Attempt;
 use crate::requests::replies::{Replies, ReplyTo};
 use crate::state::State;
 
@@ -48,15 +49,24 @@ impl<S: StateMachine> State<S> {
     /// Undoes the effect of a reply that no client has received, for example releases a lease.
     pub(crate) fn compensate(&self, reply: Reply<S>) {
         for (shard, operations) in (self.requests.compensate)(reply) {
-            let (sender, _nobody) = oneshot::channel();
-            let client = ReplyTo::Local { sender, lane: None };
-            // Without a leader or space in its queue, the lease expires on its own.
-            match self.link_to_leader(shard) {
-                Ok(None) => drop(self.inbox.push(shard, Event::Submit { shard, operations, wait: None, client })),
-                Ok(Some(link)) => drop(link.forward(Forward { shard, operations, wait: 0, client })),
-                Err(_) => {}
-            }
+            let attempt = self.send_compensation(shard, &operations);
+            self.requests.compensations.add(self.clock.now().mono, shard, operations, attempt);
         }
+    }
+
+    /// Repeats the compensations that no leader has taken. Call it with every tick.
+    pub(crate) fn repeat_compensations(&self, now: Mono) {
+        self.requests.compensations.repeat(now, |shard, operations| self.send_compensation(shard, operations));
+    }
+
+    fn send_compensation(&self, shard: ShardId, operations: &Operations) -> Attempt<S> {
+        let ((sender, reply), operations) = (oneshot::channel(), operations.clone());
+        let client = ReplyTo::Local { sender, lane: None };
+        let is_sent = match self.link_to_leader(shard).ok()? {
+            None => self.inbox.push(shard, Event::Submit { shard, operations, wait: None, client }),
+            Some(link) => link.forward(Forward { shard, operations, wait: 0, client }).is_ok(),
+        };
+        is_sent.then_some(reply)
     }
 
     /// The link to the leader of a shard; `None`: requests go to this node's loop.
