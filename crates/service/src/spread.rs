@@ -109,6 +109,11 @@ impl SpreadQueue {
         ShardId((self.creation_turn.fetch_add(1, Relaxed) % self.parts.len()) as u16)
     }
 
+    /// Returns whether a part has ready tasks above the lowest priority.
+    pub(crate) fn has_urgent_tasks(&self) -> bool {
+        self.parts.iter().flatten().any(|part| matches!(part.supply(), (1.., 1..)))
+    }
+
     /// Returns all shards in the order in which a claim of `count` tasks should ask them: first those with tasks that
     /// no other claim is about to take, by priority. Equal shards take turns.
     pub(crate) fn order_for_claim(self: Arc<Self>, count: u16) -> (Vec<ShardId>, Intent) {

@@ -105,6 +105,20 @@ async fn claims_find_the_most_urgent_shard() {
     server.stop().await;
 }
 
+/// Goal: a claim of many tasks takes no ordinary one while another shard has an urgent one.
+#[tokio::test]
+async fn large_claims_stop_for_urgent_tasks() {
+    let (server, client) = start(settings()).await;
+    spread_mail(&client).await;
+    fill(&client, 12, |number| json!({"priority": if number < 8 { 0 } else { 9 }})).await;
+    for count in [1, 1, 1, 3] {
+        let claimed = client.post("/tasks/claim/batch", json!({"commands": ["mail"], "count": 10})).await.expect(200);
+        let tasks = claimed["tasks"].as_array().unwrap();
+        assert_eq!((tasks.len(), &tasks[0]["priority"]), (count, &json!(9)));
+    }
+    server.stop().await;
+}
+
 /// Goal: a claim and a stream of events that began before the spreading cover all shards, and each event comes once.
 #[tokio::test]
 async fn waiting_clients_follow_the_spreading() {

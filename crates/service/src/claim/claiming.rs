@@ -279,6 +279,8 @@ impl Claiming {
         }
         for command in claim.commands.iter().copied() {
             if let Some(queue) = self.shards.spread_queue(claimant.tenant, command) {
+                // Only the offers show where a claim would continue with less urgent tasks than another shard has.
+                division.needs_ranking = claim.commands.len() == 1 && claim.count > 1 && queue.has_urgent_tasks();
                 let (order, intent) = queue.order_for_claim(claim.count);
                 order.into_iter().for_each(|shard| division.add(shard, command, &template));
                 division.intents.push(intent);
@@ -288,7 +290,8 @@ impl Claiming {
             }
         }
         let compares_queues = claim.order != ClaimOrder::Request && claim.commands.len() != 1;
-        Division { needs_ranking: compares_queues && division.plan.len() > 1, ..division }
+        division.needs_ranking |= compares_queues && division.plan.len() > 1;
+        division
     }
 
     /// Claims tasks that are ready now. Asks one shard after the other, the best one first.
