@@ -64,6 +64,8 @@ pub(crate) fn run(args: &OpenApiArgs) -> Result<()> {
         .args(["run", &format!("{}/openapi.json", server.url()), "--exclude-path-regex", EXCLUDED])
         .args(["--checks", CHECKS, "--seed", &args.seed.to_string(), "--max-examples", &args.examples.to_string()])
         .args(["--phases", "fuzzing", "--request-timeout", "20", "--no-color"])
+        // On a busy machine, this check of the generator would skip a route and fail the run.
+        .arg("--suppress-health-check=too_slow")
         .env("SCHEMATHESIS_HOOKS", "hooks")
         .current_dir(folder.within("."))
         .stdin(Stdio::null())
