@@ -163,7 +163,7 @@ impl QueueMachine {
         let Features { bulk, subscriptions, schedules, owners, held, observers } = &mut self.features;
         match op {
             Op::Create(op) => create::create(store, op, observers),
-            Op::Claim(op) => Ok(Outcome::Claimed(claim::grants(store, op, observers))),
+            Op::Claim(op) => Ok(claim::outcome(store, op, observers)),
             Op::Extend { lease, length } => lease::extend(store, lease, *length),
             Op::Progress { lease, length, percent, text } => {
                 lease::report_progress(store, lease, *length, *percent, text)

@@ -122,6 +122,11 @@ pub fn claim(claim: Claim<'_>) -> Proposal<'_, Vec<Grant>> {
     })
 }
 
+/// Finds out whether a claim would get a task, and leases none.
+pub(crate) fn probe(claim: Claim<'_>) -> Proposal<'_, bool> {
+    Proposal::new(Op::Claim(Claim { count: 0, ..claim }), |outcome| Some(outcome == Outcome::Done))
+}
+
 /// The outcome of [`extend`] and [`progress`].
 #[derive(Clone, Copy, Debug)]
 pub struct Extension {

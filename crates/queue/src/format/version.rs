@@ -118,7 +118,7 @@ impl End<'_> {
 
 impl Claim<'_> {
     fn since(&self) -> Version {
-        latest([(self.records_instances, V0_4)])
+        latest([(self.records_instances, V0_4), (self.count == 0, V0_5)])
     }
 }
 

@@ -13,7 +13,7 @@ use crate::task::store::TaskStore;
 use crate::types::history::HistoryKind;
 use crate::types::id::LeaseToken;
 use crate::types::op::Claim;
-use crate::types::outcome::Grant;
+use crate::types::outcome::{Grant, Outcome};
 use crate::types::signal::Signal;
 use crate::types::task_state::State;
 
@@ -30,13 +30,13 @@ struct Holder {
     instance: Arc<str>,
 }
 
-/// Applies a claim and returns its tasks.
-pub(crate) fn grants(store: &mut TaskStore, op: &Claim<'_>, observer: &mut impl TaskObserver) -> Vec<Grant> {
+/// Applies a claim whose client waits for the outcome.
+pub(crate) fn outcome(store: &mut TaskStore, op: &Claim<'_>, observer: &mut impl TaskObserver) -> Outcome {
     let mut grants = Vec::with_capacity(usize::from(op.count).min(store.tasks().len()));
     claim(store, op, observer, |store, Leased { slot, token, length }| {
         grants.push(Grant { task: store.view(store.tasks().get(slot)), token, length });
     });
-    grants
+    if op.count == 0 && store.next_for(op).is_some() { Outcome::Done } else { Outcome::Claimed(grants) }
 }
 
 /// Leases ready tasks until the claim has its number or its size, or finds no further task.

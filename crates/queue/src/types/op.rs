@@ -300,7 +300,8 @@ pub struct Claim<'a> {
     pub commands: Vec<&'a str>,
     /// The order in which the queues are served. Must be `Fair` if `commands` is empty.
     pub order: ClaimOrder,
-    /// Maximum number of tasks, at least 1.
+    /// Maximum number of tasks. With 0 the claim is a *probe*: it waits like any claim, but leases nothing. Its outcome
+    /// is `Done` if it has found a task.
     pub count: u16,
     /// The length of the leases. `None` uses the default.
     pub lease: Option<Millis>,

@@ -142,6 +142,27 @@ async fn waiting_clients_follow_the_spreading() {
     server.stop().await;
 }
 
+/// Goal: if all shards get a task at once, each waiting claim leases one, and no task is leased twice.
+#[tokio::test]
+async fn waiting_claims_lease_no_surplus() {
+    let (server, client) = start(settings()).await;
+    spread_mail(&client).await;
+    for round in 0..10 {
+        let claims = [(); 4].map(|()| {
+            let (client, claim) = (client.clone(), json!({"commands": ["mail"], "waitSeconds": 30}));
+            tokio::spawn(async move { client.post("/tasks/claim", claim).await.expect(200) })
+        });
+        client.until_waiting(4).await;
+        assert_eq!(shard_count(&create_together(&client, (4 * round..4 * round + 4).map(in_session)).await), 4);
+        for claim in claims {
+            claim.await.unwrap();
+        }
+    }
+    assert_eq!(read(&client, "/queues/mail").await["claimedTotal"], 40);
+    assert_eq!(client.post("/tasks/claim", json!({"commands": ["mail"], "waitSeconds": 0.05})).await.status, 204);
+    server.stop().await;
+}
+
 /// Goal: every kind of key finds its tasks from before the spreading, and later runs of a session use all shards.
 #[tokio::test]
 async fn keys_keep_their_tasks() {

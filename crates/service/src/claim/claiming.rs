@@ -1,13 +1,12 @@
-//! Submits claims to the shards of their queues, and lets them wait.
+//! Divides claims among the shards of their queues, and prepares their tasks for the worker.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ShardId};
-use cluster::{Operations, Unavailable};
+use cluster::Unavailable;
 use config::settings::Limits;
-use futures_util::future::select_all;
 use observe::workers::{Process, Profile, Run, Workers};
 use queue::op::{Claim, ClaimOrder};
 use queue::outcome::Grant;
@@ -16,10 +15,10 @@ use crate::batch_queues::BatchQueues;
 use crate::caller::Caller;
 use crate::claim::ranking::{Plan, Ranking};
 use crate::claim::request::{ClaimRequest, ValidClaim};
+use crate::claim::submission::{Claimed, claim_in_turn, claim_on, wait_for_tasks};
 use crate::claim::undelivered::with_payloads;
 use crate::error::unavailable;
 use crate::lifecycle::Lifecycle;
-use crate::operations;
 use crate::room::Rooms;
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
@@ -31,8 +30,6 @@ use crate::warnings::Warnings;
 const WAIT_MAX: Millis = Millis(30_000);
 /// Time after which the waiting claim of a stream is renewed. It then loses its place in the line.
 const STREAM_WAIT: Millis = Millis(3_600_000);
-/// How many times a waiting claim is submitted again after a leader is lost.
-const RESUBMITS_MAX: u32 = 3;
 /// The first pause of a stream after a claim that the cluster could not accept. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -69,9 +66,6 @@ impl<'a> Claimant<'a> {
         Run { id: self.profile.run, instance: self.instance, tenant: self.tenant }
     }
 }
-
-/// The position of a claim, and its tasks.
-type Claimed = (Position, Vec<Grant>);
 
 /// A claim, divided among the shards of its queues.
 #[derive(Default)]
@@ -239,7 +233,7 @@ impl Claiming {
     async fn wait_for_stream<'a>(&self, divide: impl Fn() -> Division<'a>) -> Result<Claimed, Unavailable> {
         let mut division = divide();
         if let ([(shard, claim)], []) = (&*division.plan, &*division.unspread) {
-            return self.claim_on(*shard, claim, Some(STREAM_WAIT)).await;
+            return claim_on(&self.shards, *shard, claim, Some(STREAM_WAIT)).await;
         }
         // Boxed, because a stream keeps one of these futures for each request, and most servers have one shard.
         let on_several = Box::pin(async move {
@@ -300,14 +294,7 @@ impl Claiming {
         // Boxed, because few claims need several shards.
         let ranked =
             if division.needs_ranking { Some(Box::pin(self.ranking.rank(&self.shards, plan)).await) } else { None };
-        let mut claimed = Claimed::default();
-        for (shard, claim) in ranked.as_ref().unwrap_or(plan) {
-            claimed = self.claim_on(*shard, claim, None).await?;
-            if !claimed.1.is_empty() {
-                break;
-            }
-        }
-        Ok(claimed)
+        claim_in_turn(&self.shards, ranked.as_ref().unwrap_or(plan)).await
     }
 
     /// Waits for tasks, and divides the claim again if one of its queues is spread meanwhile.
@@ -324,53 +311,11 @@ impl Claiming {
             let spread = || division.unspread.iter().find_map(|(tenant, name)| self.shards.spread_queue(tenant, name));
             tokio::select! {
                 biased;
-                claimed = self.wait_on_all(&division.plan, left) => return claimed,
+                claimed = wait_for_tasks(&self.shards, &division.plan, left) => return claimed,
                 _ = self.shards.spread_queues().wait_for(spread), if !division.unspread.is_empty() => {}
             }
             division = divide();
         }
-    }
-
-    /// Waits on every shard. The first shard that grants tasks serves the claim. Tasks that another shard grants in the
-    /// meantime return to their queue, because their response is not delivered.
-    async fn wait_on_all(&self, plan: &Plan<'_>, wait: Millis) -> Result<Claimed, Unavailable> {
-        let mut waiting: Vec<_> =
-            plan.iter().map(|(shard, claim)| Box::pin(self.claim_on(*shard, claim, Some(wait)))).collect();
-        loop {
-            let (claimed, _, others) = select_all(waiting).await;
-            let (position, grants) = claimed?;
-            if !grants.is_empty() || others.is_empty() {
-                return Ok((position, grants));
-            }
-            waiting = others;
-        }
-    }
-
-    async fn claim_on(&self, shard: ShardId, claim: &Claim<'_>, wait: Option<Millis>) -> Result<Claimed, Unavailable> {
-        // The block drops the proposal before the wait, which keeps the future small.
-        let (operations, outcome_type) = {
-            let proposal = operations::claim(claim.clone());
-            let mut operations = Operations::with_capacity(proposal.size_hint());
-            operations.push(|bytes| proposal.encode(bytes));
-            (operations, proposal.outcome_type())
-        };
-        let begun = Instant::now();
-        let again = wait.map(|_| operations.clone());
-        let mut submitted = self.shards.submit_all(shard, operations, wait).await;
-        // If the leader fails, wait on at the next leader. The failed leader most likely granted nothing. If it granted
-        // tasks, they return to their queue when their leases expire, as with any worker that fails.
-        let mut resubmits = 0;
-        while let (Err(Unavailable::Unknown), Some(operations), Some(wait)) = (&submitted, &again, wait) {
-            let wait = Millis(wait.0.saturating_sub(begun.elapsed().as_millis() as u64));
-            if wait == Millis(0) || resubmits == RESUBMITS_MAX {
-                break;
-            }
-            resubmits += 1;
-            submitted = self.shards.submit_all(shard, operations.clone(), Some(wait)).await;
-        }
-        let (position, mut outcomes) = submitted?;
-        // The state machine rejects no claim.
-        Ok((position, outcome_type.read(outcomes.pop())?.map_err(|_| Unavailable::Unknown)?))
     }
 }
 

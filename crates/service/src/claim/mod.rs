@@ -6,6 +6,7 @@
 mod claiming;
 mod ranking;
 mod request;
+mod submission;
 mod undelivered;
 
 pub use claiming::{Claimant, Claiming};
