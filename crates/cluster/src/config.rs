@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use base::machine::StateMachine;
 use base::{Millis, ShardId};
-use parking_lot::Mutex;
 use replica::forming::Plan;
 use replica::{Operations, Reply};
 
@@ -149,29 +148,6 @@ pub(crate) type Observe<S> = Box<dyn FnMut(&mut Vec<<S as StateMachine>::Signal>
 
 /// Returns the operations to submit when a reply cannot be delivered because the client has disconnected.
 pub(crate) type Compensate<S> = Box<dyn Fn(Reply<S>) -> Vec<(ShardId, Operations)> + Send + Sync>;
-
-/// The hooks of the main loop.
-pub(crate) struct LoopHooks<S: StateMachine> {
-    pub(crate) prepare: Box<dyn Fn(&mut S) + Send>,
-    pub(crate) observe: Arc<SharedObserver<S>>,
-}
-
-/// The hook for signals, for all threads that apply entries. It runs on one of them at a time.
-pub(crate) struct SharedObserver<S: StateMachine>(Mutex<Observe<S>>);
-
-impl<S: StateMachine> SharedObserver<S> {
-    pub(crate) fn new(observe: Observe<S>) -> Arc<SharedObserver<S>> {
-        Arc::new(SharedObserver(Mutex::new(observe)))
-    }
-
-    /// Passes the signals to the hook, and drops those that it leaves.
-    pub(crate) fn take(&self, signals: &mut Vec<S::Signal>) {
-        if !signals.is_empty() {
-            (self.0.lock())(signals);
-            signals.clear();
-        }
-    }
-}
 
 /// Callbacks of a node. They run on the node's threads and must not block.
 pub struct Hooks<S: StateMachine> {

@@ -653,7 +653,9 @@ impl Translated {
                 ("path", _) => self.problems.push(wrong("a string")),
                 ("numShards", value) => match value.as_i64() {
                     Some(shards) => {
-                        self.mapped.push(format!("{shown}.numShards sets shards"));
+                        if shards > 1 {
+ self.changed.push(format!("{shown}.numShards sets shards (a queue uses all only with spreadQueues)"));
+ } else { self.mapped.push(format!("{shown}.numShards sets shards")); }
                         self.given.push(("shards", shards.max(1).to_string(), origin.clone()));
                     }
                     None => self.problems.push(wrong("an integer")),

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use base::ShardId;
 use observe::Observer;
 use parking_lot::RwLock;
-use queue::spread::{QueuePart, Spread};
+use queue::spread::{QueuePart, SPREAD_QUEUES_MAX, Spread};
 use queue::{QueueMachine, Signal};
 use tokio::sync::Notify;
 
@@ -59,7 +59,12 @@ impl Observer for SpreadQueues {
     fn observe(&self, signals: &[Signal]) {
         for signal in signals {
             if let Signal::Spread(part) = signal {
-                add(&mut self.tenants.write(), part);
+                let mut tenants = self.tenants.write();
+                add(&mut tenants, part);
+                if part.is_home() && tenants.values().map(BTreeMap::len).sum::<usize>() >= SPREAD_QUEUES_MAX {
+                    let text = "queues are spread, which is the limit; each further queue stays in one shard";
+                    tracing::warn!(event = "queue.spread_limit", "{SPREAD_QUEUES_MAX} {text}");
+                }
                 self.changed.notify_waiters();
             }
         }

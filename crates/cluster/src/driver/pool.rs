@@ -13,7 +13,7 @@ use base::ShardId;
 use base::machine::StateMachine;
 use replica::{Executor, ShardThreads, Step, StepKind};
 
-use crate::config::SharedObserver;
+use crate::driver::hooks::SharedObserver;
 use crate::requests::replies::ReplyTo;
 
 /// The expected time from which a step is worth two wake-ups.

@@ -403,31 +403,7 @@ fn listener(address: &str) -> Result<SocketAddr, StartError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::simple::{Simple, SimpleMachine};
-    use base::codec::Malformed;
-    use base::machine::{EntryInfo, UnknownOperation};
-
-    #[derive(Default)]
-    struct Nothing;
-
-    impl SimpleMachine for Nothing {
-        type Query = ();
-        type Answer = ();
-
-        fn apply(&mut self, _operation: &[u8], _entry: &EntryInfo) -> Result<Vec<u8>, UnknownOperation> {
-            Ok(Vec::new())
-        }
-
-        fn query(&self, (): &()) {}
-
-        fn snapshot(&self) -> Vec<u8> {
-            Vec::new()
-        }
-
-        fn restore(_snapshot: &[u8]) -> Result<Nothing, Malformed> {
-            Ok(Nothing)
-        }
-    }
+    use crate::simple::{Nothing, Simple};
 
     fn builder() -> Builder<Simple<Nothing>> {
         Node::builder(Data::Memory).name("a")

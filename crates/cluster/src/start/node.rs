@@ -13,7 +13,8 @@ use storage::disk::{MemoryDisk, RealDisk};
 use storage::identity::DataDir;
 use tokio::sync::oneshot;
 
-use crate::config::{Data, Durability, Hooks, LoopHooks, NodeConfig, PeerConfig, SharedObserver, StartOptions};
+use crate::config::{Data, Durability, Hooks, NodeConfig, PeerConfig, StartOptions};
+use crate::driver::hooks::{LoopHooks, SharedObserver};
 use crate::driver::inbox::Control;
 use crate::driver::{Driver, RestartState, Start};
 use crate::errors::{NodeError, StartError};

@@ -133,7 +133,7 @@ pub(super) fn not_for_spread(policy: &QueuePolicy) -> Box<Problem> {
         ("limits.claimIntervalSecondsPerKey", rules.limits.claim_interval_seconds_per_key),
     ];
     let field = limits.into_iter().find(|(_, value)| value.is_some()).map_or("maxConsumers", |(field, _)| field);
-    broken(field, "be absent for a spread queue, because no shard sees all its tasks; limit the tenant instead")
+    broken(field, "be absent for a spread queue, because no shard sees all its tasks; remove it, and limit the tenant")
 }
 
 /// Returns the policy of a queue with its version.
