@@ -37,6 +37,8 @@ const TRUST_MAX: Duration = Duration::from_secs(5);
 pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Flow-control window of a stream, in bytes: the size of the replies that may be on their way.
 const WINDOW_BYTES: u32 = 8 << 20;
+/// The largest frame that a server may send. The tasks of a usual claim fit into one, and are then not copied.
+const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// Interval of the pings on a connection with a stream.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// Time within which the server must answer a ping.
@@ -390,6 +392,7 @@ async fn speak_http2<B: Upload + Unpin>(
 ) -> hyper::Result<http2::SendRequest<B>> {
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
+        .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .keep_alive_interval(PING_INTERVAL)

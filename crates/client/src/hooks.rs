@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::error::Error;
+use crate::streams::Receipt;
 use crate::task::{Created, NewTask};
 
 /// The hooks of a client, in the order in which they run.
@@ -20,6 +21,16 @@ impl Hooks {
 
     pub(crate) fn after_create(&self, task: &NewTask, result: &Result<Created, Error>) {
         self.after.iter().for_each(|hook| hook(task, result));
+    }
+
+    /// Like [`Hooks::after_create`]. Builds the created task only if a hook needs it.
+    pub(crate) fn after_receipt(&self, task: &NewTask, result: Result<Receipt, Error>) -> Result<Receipt, Error> {
+        if self.after.is_empty() {
+            return result;
+        }
+        let result = result.map(|receipt| receipt.of(task.clone()));
+        self.after_create(task, &result);
+        result.map(Box::new).map(Receipt::Described)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::hooks::Hooks;
 use crate::routes::create::batch_length;
-use crate::streams::MESSAGE_BATCH_MAX;
+use crate::streams::{MESSAGE_BATCH_MAX, Receipt};
 use crate::task::{Created, NewTask};
 
 /// Limit for the payloads of tasks in flight, in KiB. Each task counts as at least 1 KiB.
@@ -53,16 +53,19 @@ pub struct Producer {
     hooks: Hooks,
 }
 
+/// What a ticket receives.
+type Outcome = Result<Box<(Receipt, NewTask)>, Error>;
+
 #[derive(Debug)]
 struct QueuedTask {
     task: NewTask,
-    ticket: oneshot::Sender<Result<Created, Error>>,
+    ticket: oneshot::Sender<Outcome>,
     permit: OwnedSemaphorePermit,
 }
 
 /// Resolves to the result of creating one task. The producer creates the task even if the ticket is dropped.
 #[derive(Debug)]
-pub struct Ticket(oneshot::Receiver<Result<Created, Error>>);
+pub struct Ticket(oneshot::Receiver<Outcome>);
 
 impl Client {
     /// Starts a producer that creates tasks in the background.
@@ -97,7 +100,8 @@ impl Future for Ticket {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let gone = || Error::Unknown("the runtime shut down before the task's result arrived".into());
-        Pin::new(&mut self.0).poll(context).map(|ack| ack.unwrap_or_else(|_| Err(gone())))
+        let outcome = ready!(Pin::new(&mut self.0).poll(context)).map_err(|_| gone())??;
+        Poll::Ready(Ok(outcome.0.of(outcome.1)))
     }
 }
 
@@ -115,6 +119,7 @@ async fn run(client: Client, mut queued: mpsc::UnboundedReceiver<QueuedTask>) {
         {
             waiting.push(another);
         }
+        tasks.reserve(waiting.len());
         let mut tickets = Vec::with_capacity(waiting.len());
         for QueuedTask { task, ticket, permit } in waiting.drain(..) {
             tasks.push(task);
@@ -126,10 +131,10 @@ async fn run(client: Client, mut queued: mpsc::UnboundedReceiver<QueuedTask>) {
         let (client, mut batch) = (client.clone(), std::mem::take(&mut tasks));
         tokio::spawn(async move {
             let results = client.create_some(&mut batch).await;
-            batch.iter().zip(&results).for_each(|(task, result)| client.shared.hooks.after_create(task, result));
-            for (result, (ticket, permit)) in results.into_iter().zip(tickets) {
+            for ((task, result), (ticket, permit)) in batch.into_iter().zip(results).zip(tickets) {
+                let result = client.shared.hooks.after_receipt(&task, result);
                 // The send fails if the caller dropped the ticket.
-                let _ = ticket.send(result);
+                let _ = ticket.send(result.map(|receipt| Box::new((receipt, task))));
                 drop(permit);
             }
             drop(call);

@@ -15,7 +15,7 @@ use api::Code;
 use crate::error::Error;
 use crate::key::random_bits;
 use crate::lock::lock;
-use crate::task::{Created, NewTask};
+use crate::task::NewTask;
 
 /// The beginning of each key of a session.
 pub(crate) const KEY_PREFIX: &str = "codeq-session:";
@@ -55,7 +55,8 @@ impl ProducerSession {
         let random = u64::from(random_bits());
         for (task, count) in tasks.iter_mut().zip(first..) {
             let sequence = (count << u32::BITS) + random;
-            task.idempotency_key.get_or_insert_with(|| match task.extra.idempotency_mode {
+            let mode = task.extra().idempotency_mode;
+            task.idempotency_key.get_or_insert_with(|| match mode {
                 // A mode applies to ordinary keys only.
                 Some(_) => crate::key::ascending(),
                 None => [start.as_str(), &sequence.to_string(), &end].concat(),
@@ -86,10 +87,10 @@ impl Sequences {
 impl Unsettled<'_> {
     /// Ends the call with the results of its tasks. Returns the indexes of those that need a new key, because a copy of
     /// the process uses the session. If such a task is `maybe_done`, its result becomes an unknown outcome instead.
-    pub(crate) fn conclude(
+    pub(crate) fn conclude<T>(
         self,
         tasks: &[NewTask],
-        results: &mut [Result<Created, Error>],
+        results: &mut [Result<T, Error>],
         maybe_done: &[bool],
     ) -> Vec<usize> {
         let (mut again, mut is_definite) = (Vec::new(), true);

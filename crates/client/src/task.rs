@@ -1,6 +1,7 @@
 //! Tasks: new ones, existing ones and their results.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::v1::TopicBackoff;
@@ -37,15 +38,16 @@ pub struct NewTask {
     pub(crate) webhook: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) idempotency_key: Option<String>,
+    /// Boxed, because a task is moved several times on its way.
     #[serde(flatten)]
-    pub(crate) extra: ExtraOptions,
+    pub(crate) extra: Option<Box<ExtraOptions>>,
     /// HTTP requests have it in a header.
     #[serde(skip)]
     pub(crate) trace_parent: Option<String>,
 }
 
 /// Properties that few new tasks have.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ExtraOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,6 +84,11 @@ pub enum IdempotencyMode {
 }
 
 impl NewTask {
+    pub(crate) fn extra(&self) -> &ExtraOptions {
+        static NONE: LazyLock<ExtraOptions> = LazyLock::new(ExtraOptions::default);
+        self.extra.as_deref().unwrap_or(&NONE)
+    }
+
     /// Creates a task for the queue `command`. `payload` is any JSON value.
     ///
     /// # Errors
@@ -97,7 +104,7 @@ impl NewTask {
             max_attempts: None,
             webhook: None,
             idempotency_key: None,
-            extra: ExtraOptions::default(),
+            extra: None,
             trace_parent: None,
         })
     }
@@ -171,35 +178,35 @@ impl NewTask {
     /// Sets how long the idempotency key is bound. Set the key too.
     #[must_use]
     pub fn idempotency_mode(mut self, mode: IdempotencyMode) -> NewTask {
-        self.extra.idempotency_mode = Some(mode);
+        self.extra.get_or_insert_default().idempotency_mode = Some(mode);
         self
     }
 
     /// Sets the ordering key. Tasks of a queue with the same key run one after the other.
     #[must_use]
     pub fn ordering_key(mut self, key: &str) -> NewTask {
-        self.extra.ordering_key = Some(key.into());
+        self.extra.get_or_insert_default().ordering_key = Some(key.into());
         self
     }
 
     /// Sets the fairness key, for example a customer. The keys of a queue take turns, and each can have its limit.
     #[must_use]
     pub fn fairness_key(mut self, key: &str) -> NewTask {
-        self.extra.fairness_key = Some(key.into());
+        self.extra.get_or_insert_default().fairness_key = Some(key.into());
         self
     }
 
     /// Sets the delays between the attempts of this task. Fields that are 0 or empty have the values of the queue.
     #[must_use]
     pub fn retry(mut self, backoff: TopicBackoff) -> NewTask {
-        self.extra.retry = Some(backoff);
+        self.extra.get_or_insert_default().retry = Some(backoff);
         self
     }
 
     /// Cancels the task with the error `EXPIRED` if no worker has it after `length`.
     #[must_use]
     pub fn expires_in(mut self, length: Duration) -> NewTask {
-        self.extra.expires_in_seconds = Some(seconds(length));
+        self.extra.get_or_insert_default().expires_in_seconds = Some(seconds(length));
         self
     }
 
@@ -207,21 +214,21 @@ impl NewTask {
     /// [`expires_in`](NewTask::expires_in).
     #[must_use]
     pub fn expires_at(mut self, time: &str) -> NewTask {
-        self.extra.expires_at = Some(time.into());
+        self.extra.get_or_insert_default().expires_at = Some(time.into());
         self
     }
 
     /// Limits the duration of an attempt, 1 s to 30 days. Heartbeats do not extend a lease beyond it.
     #[must_use]
     pub fn attempt_timeout(mut self, longest: Duration) -> NewTask {
-        self.extra.attempt_timeout_seconds = Some(seconds(longest));
+        self.extra.get_or_insert_default().attempt_timeout_seconds = Some(seconds(longest));
         self
     }
 
     /// Adds a label, by which lists find the task. A task can have 16 labels.
     #[must_use]
     pub fn label(mut self, name: &str, value: &str) -> NewTask {
-        self.extra.labels.insert(name.into(), value.into());
+        self.extra.get_or_insert_default().labels.insert(name.into(), value.into());
         self
     }
 
@@ -235,7 +242,7 @@ impl NewTask {
 
     /// Approximate size in a request, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        let labels: usize = self.extra.labels.iter().map(|(name, value)| name.len() + value.len() + 6).sum();
+        let labels: usize = self.extra().labels.iter().map(|(name, value)| name.len() + value.len() + 6).sum();
         300 + self.payload.get().len() + labels
     }
 }

@@ -11,6 +11,7 @@ use crate::error::{Error, Problem};
 use crate::repeat::Repeat;
 use crate::request::{Call, CallResult, body};
 use crate::routes::BATCH_BYTES_MAX;
+use crate::streams::Receipt;
 use crate::task::{Created, NewTask, Task};
 
 /// Default limit of tasks in a batch on the server.
@@ -76,12 +77,12 @@ impl Client {
             results.extend(self.create_some(&mut rest[..length]).await);
         }
         results.resize_with(tasks.len(), not_sent);
-        tasks.iter().zip(&results).for_each(|(task, result)| self.shared.hooks.after_create(task, result));
-        results
+        let conclude = |(task, result)| Ok(self.shared.hooks.after_receipt(&task, result)?.of(task));
+        tasks.into_iter().zip(results).map(conclude).collect()
     }
 
     /// Creates tasks that fit into one message of a stream.
-    pub(crate) async fn create_some(&self, tasks: &mut [NewTask]) -> Vec<Result<Created, Error>> {
+    pub(crate) async fn create_some(&self, tasks: &mut [NewTask]) -> Vec<Result<Receipt, Error>> {
         let begun = Instant::now();
         let (mut results, again) = self.create_in_session(tasks, begun).await;
         if !again.is_empty() {
@@ -100,10 +101,10 @@ impl Client {
         &self,
         tasks: &mut [NewTask],
         begun: Instant,
-    ) -> (Vec<Result<Created, Error>>, Vec<usize>) {
+    ) -> (Vec<Result<Receipt, Error>>, Vec<usize>) {
         let unsettled = self.session().add_keys(tasks);
         let mut maybe_done = vec![false; tasks.len()];
-        let mut results: Vec<Option<Result<Created, Error>>> = Vec::new();
+        let mut results: Vec<Option<Result<Receipt, Error>>> = Vec::with_capacity(tasks.len());
         if let Some(open_stream) = self.producer_stream().probed(self.timeout_since(begun)).await {
             match open_stream.create(tasks, self.timeout_since(begun), &self.shared.on_warning).await {
                 Ok(acks) => {
@@ -131,7 +132,7 @@ impl Client {
                     again.push(index);
                 }
                 // Keep the latest result in case there is no time for another attempt.
-                results[index] = Some(concluded(item, maybe_done[index]));
+                results[index] = Some(concluded(item, maybe_done[index]).map(Box::new).map(Receipt::Described));
             }
             open = again;
             if !open.is_empty() && !self.back_off(begun, tries).await {
@@ -215,11 +216,11 @@ fn concluded(result: Result<Created, Error>, maybe_done: bool) -> Result<Created
 }
 
 /// Whether the time of a call has passed without a usable answer.
-fn is_unanswered(result: &Result<Created, Error>) -> bool {
+fn is_unanswered<T>(result: &Result<T, Error>) -> bool {
     matches!(result, Err(error @ (Error::Unavailable(_) | Error::Unknown(_))) if error.code() == "unavailable")
 }
 
-fn not_sent() -> Result<Created, Error> {
+fn not_sent<T>() -> Result<T, Error> {
     Err(Error::unanswered("the client has not sent this task, because an earlier one failed"))
 }
 

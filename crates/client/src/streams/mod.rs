@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use crate::lock::lock;
 use crate::servers::Servers;
 pub(crate) use open::{Identity, NoReply, OpenStream, Service};
-pub(crate) use producer::ProducerService;
-pub(crate) use worker::WorkerService;
+pub(crate) use producer::{ProducerService, Receipt};
+pub(crate) use worker::{Claimed, WorkerService};
 
 /// Time between two attempts to open a stream. Longer than an attempt takes.
 const REOPEN_DELAY: Duration = Duration::from_secs(10);

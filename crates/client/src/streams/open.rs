@@ -103,8 +103,12 @@ enum Phase {
 }
 
 impl<S: Service> State<S> {
-    fn send(&mut self, messages: &[u8]) {
-        self.out.extend_from_slice(messages);
+    fn send(&mut self, messages: Vec<u8>) {
+        if self.out.is_empty() {
+            self.out = messages
+        } else {
+            self.out.extend(messages)
+        }
         self.wake();
     }
 
@@ -211,7 +215,7 @@ impl<S: Service> OpenStream<S> {
                 return Err(NoReply { maybe_done: false });
             }
             state.waiting.insert(key, ack);
-            state.send(&message);
+            state.send(message);
         }
         let mut waiting = Waiting { open_stream: self, reply };
         let endpoint = &self.servers.endpoints[self.server];

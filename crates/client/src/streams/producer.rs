@@ -1,5 +1,6 @@
 //! The stream of a producer.
 
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use api::v1::TopicBackoff;
@@ -9,7 +10,7 @@ use proto::{Timestamp, framed};
 use crate::request::USER_AGENT_NAME;
 use crate::session::KEY_PREFIX;
 use crate::streams::open::{Event, Identity, NoReply, OpenStream, Service};
-use crate::task::{Created, ExtraOptions, IdempotencyMode, NewTask, State, Task};
+use crate::task::{Created, IdempotencyMode, NewTask, State, Task};
 use crate::warning::{OnWarning, Warning};
 
 /// The service for producers.
@@ -18,18 +19,38 @@ pub(crate) struct ProducerService;
 /// What the server has said at the beginning.
 #[derive(Clone)]
 pub(crate) struct ProducerHello {
-    tenant: String,
+    tenant: Arc<str>,
     /// The server reads the rare properties of tasks.
     has_options: bool,
 }
 
 /// A created task.
+#[derive(Debug)]
 pub(crate) struct CreateAck {
     id: String,
     created_at_ms: u64,
     run_at_ms: u64,
     max_attempts: u32,
     warnings: Vec<Warning>,
+}
+
+/// The proof that a task exists. A [`Created`] is large, so it is built only when the caller takes it.
+#[derive(Debug)]
+pub(crate) enum Receipt {
+    /// A stream of this tenant has acknowledged the task.
+    Acknowledged(Arc<str>, CreateAck),
+    /// The whole task is known.
+    Described(Box<Created>),
+}
+
+impl Receipt {
+    /// Returns the result for the task that was sent.
+    pub(crate) fn of(self, sent: NewTask) -> Created {
+        match self {
+            Receipt::Acknowledged(tenant, ack) => Created { task: sent.created(ack, &tenant), is_replayed: false },
+            Receipt::Described(created) => *created,
+        }
+    }
 }
 
 impl Service for ProducerService {
@@ -92,18 +113,20 @@ impl OpenStream<ProducerService> {
         tasks: &[NewTask],
         longest: Duration,
         on_warning: &OnWarning,
-    ) -> Result<Vec<Result<Created, NoReply>>, NoReply> {
+    ) -> Result<Vec<Result<Receipt, NoReply>>, NoReply> {
         let first = self.numbers(tasks.len());
         let ProducerHello { tenant, has_options } = &self.hello;
-        let sent = tasks.iter().zip(first..).map(|(task, seq)| task.message(seq, *has_options));
-        let sent = sent.collect::<Option<Vec<_>>>();
-        let batch = wire::CreateTaskBatch { tasks: sent.ok_or(NoReply { maybe_done: false })? };
+        let mut batch = wire::CreateTaskBatch { tasks: Vec::with_capacity(tasks.len()) };
+        for (task, seq) in tasks.iter().zip(first..) {
+            let Some(message) = task.message(seq, *has_options) else { return Err(NoReply { maybe_done: false }) };
+            batch.tasks.push(message);
+        }
         let receipts = self.ask(first, longest, |out| ProducerEvent::CreateTaskBatch(batch).write(out)).await?;
         receipts.iter().flatten().flat_map(|receipt| &receipt.warnings).for_each(&*on_warning.0);
         let mut receipts = receipts.into_iter();
-        let created = |task: &NewTask| {
+        let created = |_| {
             let receipt = receipts.next().unwrap_or(Err(NoReply { maybe_done: true }));
-            receipt.map(|receipt| Created { task: task.created(receipt, tenant), is_replayed: false })
+            receipt.map(|ack| Receipt::Acknowledged(tenant.clone(), ack))
         };
         Ok(tasks.iter().map(created).collect())
     }
@@ -123,8 +146,8 @@ impl NewTask {
     /// Returns the task as a message, or `None` if a field has no equivalent there. `has_options`: the server reads
     /// rare properties.
     fn message(&self, seq: u64, has_options: bool) -> Option<CreateTask<'_>> {
-        let extra = &self.extra;
-        if !has_options && *extra != ExtraOptions::default() {
+        let extra = self.extra();
+        if !has_options && self.extra.is_some() {
             return None;
         }
         let time = |text: &Option<String>| match text {
@@ -165,19 +188,19 @@ impl NewTask {
     }
 
     /// Returns the task as the server has created it.
-    fn created(&self, receipt: CreateAck, tenant: &str) -> Task {
+    fn created(self, receipt: CreateAck, tenant: &str) -> Task {
         let CreateAck { id, created_at_ms, run_at_ms, max_attempts, .. } = receipt;
         let time = |ms| UNIX_EPOCH + Duration::from_millis(ms);
-        let extra = &self.extra;
+        let extra = self.extra();
         let expires_at_ms = match &extra.expires_at {
             Some(text) => api::time::parse(text),
             None => extra.expires_in_seconds.map(|seconds| created_at_ms + ms(seconds)),
         };
-        let own_key = self.idempotency_key.as_ref().filter(|key| !key.starts_with(KEY_PREFIX));
+        let own_key = self.idempotency_key.filter(|key| !key.starts_with(KEY_PREFIX));
         Task {
             id,
             command: self.command.trim().into(),
-            payload: Some(self.payload.clone()),
+            payload: Some(self.payload),
             state: if run_at_ms > 0 { State::Delayed } else { State::Ready },
             priority: self.priority.unwrap_or_default().min(9),
             attempts: 0,
@@ -186,8 +209,8 @@ impl NewTask {
             error: String::new(),
             last_error: String::new(),
             tenant_id: tenant.into(),
-            idempotency_key: own_key.cloned().unwrap_or_default(),
-            trace_parent: self.trace_parent.clone().unwrap_or_default(),
+            idempotency_key: own_key.unwrap_or_default(),
+            trace_parent: self.trace_parent.unwrap_or_default(),
             created_at: time(created_at_ms),
             run_at: (run_at_ms > 0).then(|| time(run_at_ms)),
             finished_at: None,
@@ -199,7 +222,7 @@ impl NewTask {
             lease_token: String::new(),
             lease_ms: 0,
             expires_at: expires_at_ms.map(time),
-            labels: extra.labels.clone(),
+            labels: self.extra.map(|extra| extra.labels).unwrap_or_default(),
             progress: None,
             progress_text: String::new(),
         }

@@ -28,8 +28,11 @@ pub(crate) enum Key {
     Leases(String),
 }
 
+/// The tasks of a claim. Boxed, because they are large and move several times on their way to a handler.
+pub(crate) type Claimed = Vec<Box<Task>>;
+
 pub(crate) enum Reply {
-    Tasks(Vec<Task>),
+    Tasks(Claimed),
     Reports(Vec<Result<ReportAck, NoReply>>),
     /// `None` for refused extensions.
     Leases(Vec<Option<Extended>>),
@@ -60,10 +63,10 @@ impl Service for WorkerService {
     fn read(message: &[u8]) -> Event<WorkerService> {
         let (key, reply) = match ServerEvent::read(message) {
             Ok(Some(ServerEvent::TaskBatch(batch))) => {
-                (Key::Tasks(batch.ready_id), Reply::Tasks(batch.tasks.into_iter().map(task).collect()))
+                (Key::Tasks(batch.ready_id), Reply::Tasks(batch.tasks.iter().map(task).collect()))
             }
             Ok(Some(ServerEvent::TaskAssignment(assignment))) => {
-                (Key::Tasks(assignment.ready_id), Reply::Tasks(assignment.task.into_iter().map(task).collect()))
+                (Key::Tasks(assignment.ready_id), Reply::Tasks(assignment.task.iter().map(task).collect()))
             }
             Ok(Some(ServerEvent::ResultAckBatch(batch))) => {
                 let Some(first) = batch.acks.first() else { return Event::Other };
@@ -101,7 +104,7 @@ impl Service for WorkerService {
     /// Releases the tasks.
     fn on_unclaimed_reply(reply: Reply, out: &mut Vec<u8>) {
         let Reply::Tasks(tasks) = reply else { return };
-        for Task { id, lease_token, .. } in &tasks {
+        for Task { id, lease_token, .. } in tasks.iter().map(Box::as_ref) {
             let abandon = wire::Abandon { task_id: id, lease_token, ..Default::default() };
             framed(out, |out| WorkerEvent::Abandon(abandon).write(out));
         }
@@ -118,7 +121,7 @@ impl OpenStream<WorkerService> {
         count: usize,
         lease: Duration,
         enough: impl Future<Output = ()>,
-    ) -> Option<Vec<Task>> {
+    ) -> Option<Claimed> {
         let ready_id = self.numbers(1);
         let ready = wire::Ready {
             commands: commands.to_vec(),
@@ -201,9 +204,9 @@ fn artifact(NewArtifact { name, content_type, content, url }: &NewArtifact) -> w
     wire::Artifact { name, url, content, content_type }
 }
 
-fn task(task: wire::Task<'_>) -> Task {
+fn task(task: &wire::Task<'_>) -> Box<Task> {
     let time = |ms| UNIX_EPOCH + Duration::from_millis(ms);
-    Task {
+    Box::new(Task {
         id: task.id.into(),
         command: task.command.into(),
         payload: Some(json(task.payload)),
@@ -217,7 +220,7 @@ fn task(task: wire::Task<'_>) -> Task {
         tenant_id: task.tenant_id.into(),
         idempotency_key: task.idempotency_key.into(),
         trace_parent: task.trace_parent.into(),
-        created_at: time(task.created_at.map_or(0, |time| time.as_millis())),
+        created_at: time(task.created_at.as_ref().map_or(0, |time| time.as_millis())),
         run_at: None,
         finished_at: None,
         cancel_requested: false,
@@ -234,7 +237,7 @@ fn task(task: wire::Task<'_>) -> Task {
         labels: task.labels.iter().map(|label| (label.name.into(), label.value.into())).collect(),
         progress: task.progress.and_then(|percent| u8::try_from(percent).ok()),
         progress_text: task.progress_text.into(),
-    }
+    })
 }
 
 /// Returns a payload as the HTTP API shows it: bytes that are not JSON become a string.

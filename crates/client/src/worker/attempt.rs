@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::key::jitter;
 use crate::repeat::backoff;
+use crate::streams::Claimed;
 use crate::task::Task;
 use crate::worker::failure::Verdict;
 use crate::worker::gatherer::Gathering;
@@ -26,10 +27,10 @@ use crate::worker::{logs, panics};
 const LEASE_LOSS_GRACE: Duration = Duration::from_secs(5);
 
 /// Starts the handlers for the tasks of a claim. `slots` has a permit for each task.
-pub(super) fn start(state: &Arc<WorkerState>, tasks: Vec<Task>, mut slots: OwnedSemaphorePermit) {
+pub(super) fn start(state: &Arc<WorkerState>, tasks: Claimed, mut slots: OwnedSemaphorePermit) {
     let received = Instant::now();
     let tasks = tasks.into_iter().take(slots.num_permits());
-    let mut hold = |tasks: &mut dyn Iterator<Item = Task>| {
+    let mut hold = |tasks: &mut dyn Iterator<Item = Box<Task>>| {
         let group = Group::new(state.client.clone(), state.logs_begun.clone(), tasks, received);
         let slots = slots.split(group.tasks().len()).expect("there is a permit for each task");
         state.leases.hold(group, received, slots)

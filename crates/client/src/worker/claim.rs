@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::key::jitter;
 use crate::repeat::repetition_pause;
 use crate::routes::leases::Claim;
-use crate::task::Task;
+use crate::streams::Claimed;
 use crate::worker::attempt;
 use crate::worker::leases::is_lost;
 use crate::worker::state::{Phase, WorkerState};
@@ -101,7 +101,8 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
                 return Ok(tasks);
             }
             if state.is_working() {
-                state.client.claim_within(&request, Some(OUTAGE_AFTER)).await
+                let claimed = state.client.claim_within(&request, Some(OUTAGE_AFTER)).await;
+                claimed.map(|tasks| tasks.into_iter().map(Box::new).collect())
             } else {
                 Ok(Vec::new())
             }
@@ -162,7 +163,7 @@ fn ends_worker(state: &WorkerState, error: &Error) -> bool {
 }
 
 /// Releases tasks that no handler has seen.
-async fn give_back(state: &Arc<WorkerState>, tasks: Vec<Task>) {
+async fn give_back(state: &Arc<WorkerState>, tasks: Claimed) {
     let mut releases = JoinSet::new();
     for task in tasks {
         let state = state.clone();

@@ -31,7 +31,7 @@ pub(super) struct Group {
 
 /// A task in progress.
 pub(super) struct HeldTask {
-    pub(super) task: Task,
+    pub(super) task: Box<Task>,
     pub(super) stop: Signal,
     pub(super) lease: Mutex<Lease>,
     pub(super) artifacts: Mutex<Vec<NewArtifact>>,
@@ -64,10 +64,10 @@ impl Group {
     pub(super) fn new(
         client: Client,
         logs_begun: UnboundedSender<Job>,
-        tasks: impl Iterator<Item = Task>,
+        tasks: impl Iterator<Item = Box<Task>>,
         received: Instant,
     ) -> Arc<Group> {
-        let hold = |task: Task| HeldTask {
+        let hold = |task: Box<Task>| HeldTask {
             lease: Mutex::new(Lease::new(received, Duration::from_millis(task.lease_ms))),
             task,
             stop: Signal::default(),
