@@ -252,6 +252,7 @@ impl<'a> RowWriter<'a> {
     }
 
     /// Appends one value.
+    #[inline]
     pub fn value(&mut self, value: Value<'_>) {
         match value {
             Value::Null => self.bytes.put_u8(NULL),
@@ -338,6 +339,7 @@ impl<'a> RowReader<'a> {
     }
 
     /// The next value.
+    #[inline]
     pub fn value(&mut self) -> Result<Value<'a>, Malformed> {
         Ok(match self.0.u8()? {
             NULL => Value::Null,

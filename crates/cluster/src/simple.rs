@@ -185,28 +185,28 @@ impl<M: SimpleMachine> StateMachine for Simple<M> {
 
 /// A machine without a state.
 #[cfg(test)]
-    #[derive(Default)]
-    pub(crate) struct Nothing;
+#[derive(Default)]
+pub(crate) struct Nothing;
 
 #[cfg(test)]
 impl SimpleMachine for Nothing {
-        type Query = ();
-        type Answer = ();
+    type Query = ();
+    type Answer = ();
 
-        fn apply(&mut self, _: &[u8], _: &EntryInfo) -> Result<Vec<u8>, UnknownOperation> {
-            Ok(Vec::new())
-        }
-
-        fn query(&self, (): &()) {}
-
-        fn snapshot(&self) -> Vec<u8> {
-            Vec::new()
-        }
-
-        fn restore(_: &[u8]) -> Result<Nothing, Malformed> {
-            Ok(Nothing)
-        }
+    fn apply(&mut self, _: &[u8], _: &EntryInfo) -> Result<Vec<u8>, UnknownOperation> {
+        Ok(Vec::new())
     }
+
+    fn query(&self, (): &()) {}
+
+    fn snapshot(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn restore(_: &[u8]) -> Result<Nothing, Malformed> {
+        Ok(Nothing)
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -654,8 +654,12 @@ impl Translated {
                 ("numShards", value) => match value.as_i64() {
                     Some(shards) => {
                         if shards > 1 {
- self.changed.push(format!("{shown}.numShards sets shards (a queue uses all only with spreadQueues)"));
- } else { self.mapped.push(format!("{shown}.numShards sets shards")); }
+                            self.changed.push(format!(
+                                "{shown}.numShards sets shards (a queue uses all only with spreadQueues)"
+                            ));
+                        } else {
+                            self.mapped.push(format!("{shown}.numShards sets shards"));
+                        }
                         self.given.push(("shards", shards.max(1).to_string(), origin.clone()));
                     }
                     None => self.problems.push(wrong("an integer")),

@@ -26,7 +26,8 @@ use crate::headers;
 
 /// An authenticated request with its complete body.
 pub(crate) struct Call {
-    pub(crate) head: Parts,
+    /// Boxed, because each future on the way to the handler would hold a copy.
+    pub(crate) head: Box<Parts>,
     pub(crate) body: Bytes,
     pub(crate) principal: Arc<Principal>,
     pub(crate) action: Action,

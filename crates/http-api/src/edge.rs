@@ -55,10 +55,14 @@ impl Edge {
     }
 
     /// Answers a request. Failures and panics become error responses.
-    pub async fn answer(&self, request: Request<Incoming>, from: Source) -> HttpResponse {
+    pub fn answer(&self, request: Request<Incoming>, from: Source) -> impl Future<Output = HttpResponse> {
+        let (head, body) = request.into_parts();
+        self.respond(Box::new(head), body, from)
+    }
+
+    async fn respond(&self, mut head: Box<Parts>, body: Incoming, from: Source) -> HttpResponse {
         let begun = Instant::now();
         let state = &*self.ctx.state;
-        let (mut head, body) = request.into_parts();
         state.site.strip(&mut head.uri);
         let uri = head.uri.clone();
         let path = uri.path();
@@ -111,7 +115,7 @@ impl Edge {
     async fn serve(
         &self,
         matched: ApiResult<Matched<'_>>,
-        head: Parts,
+        head: Box<Parts>,
         body: Incoming,
         from: Source,
     ) -> ApiResult<Reply> {

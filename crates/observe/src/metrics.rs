@@ -15,7 +15,7 @@ use cluster::view::{Contact, Inspection};
 use cluster::{Handle, Histogram, Role};
 use parking_lot::Mutex;
 use queue::outcome::QueueStats;
-use queue::{QueueMachine, Signal, State};
+use queue::{QueueMachine, Signal, State, Transition};
 
 use crate::duties::{CallCounts, LastBackup};
 use crate::families::{self, Family};
@@ -230,30 +230,20 @@ impl Observer for Metrics {
     fn observe(&self, signals: &[Signal]) {
         let mut commands = self.commands.lock();
         for signal in signals {
-            match signal {
-                Signal::Created { tenant, command } => self.counts(&mut commands, tenant, command).created += 1,
-                Signal::Claimed { tenant, command, .. } => self.counts(&mut commands, tenant, command).claimed += 1,
-                Signal::LeaseExpired { tenant, command } => self.counts(&mut commands, tenant, command).expired += 1,
-                // Only for streams, webhooks and charts.
-                Signal::Begun { .. }
-                | Signal::Retried { .. }
-                | Signal::QueueDeleted { .. }
-                | Signal::Spread(_)
-                | Signal::Events(_)
-                | Signal::Stopping(_)
-                | Signal::Traced(_)
-                | Signal::Callback(_)
-                | Signal::Subscriptions
-                | Signal::Schedules
-                | Signal::Outbox => {}
-                Signal::Ended { tenant, command, state, lived, .. } => {
-                    let counts = self.counts(&mut commands, tenant, command);
-                    let latency = if *state == State::Completed { &mut counts.completed } else { &mut counts.failed };
-                    latency.count += 1;
-                    latency.sum_ms += lived.0;
+            let Signal::Tasks { ref tenant, ref command, transition, count } = *signal else { continue };
+            let counts = self.counts(&mut commands, tenant, command);
+            match transition {
+                Transition::Created => counts.created += count,
+                Transition::Claimed { .. } => counts.claimed += count,
+                Transition::LeaseExpired => counts.expired += count,
+                Transition::Retried => {}
+                Transition::Ended { state, lived, .. } => {
+                    let latency = if state == State::Completed { &mut counts.completed } else { &mut counts.failed };
+                    latency.count += count;
+                    latency.sum_ms += lived.0 * count;
                     let seconds = lived.0 as f64 / 1000.0;
                     if let Some(bucket) = LATENCY_BUCKETS.iter().position(|bound| seconds <= *bound) {
-                        latency.buckets[bucket] += 1;
+                        latency.buckets[bucket] += count;
                     }
                 }
             }

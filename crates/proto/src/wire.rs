@@ -50,11 +50,7 @@ pub trait Message<'a>: Sized + Default {
     /// The bytes are not such a message.
     fn read(bytes: &'a [u8]) -> Result<Self, Malformed> {
         let mut message = Self::default();
-        let mut rest = bytes;
-        while !rest.is_empty() {
-            let (number, value) = take_field(&mut rest)?;
-            message.take(number, value)?;
-        }
+        take_fields(&mut message, bytes)?;
         Ok(message)
     }
 
@@ -69,7 +65,16 @@ pub trait Message<'a>: Sized + Default {
     }
 }
 
+fn take_fields<'a>(message: &mut impl Message<'a>, mut rest: &'a [u8]) -> Result<(), Malformed> {
+    while !rest.is_empty() {
+        let (number, value) = take_field(&mut rest)?;
+        message.take(number, value)?;
+    }
+    Ok(())
+}
+
 /// Splits the first field off `rest`.
+#[inline]
 pub(crate) fn take_field<'a>(rest: &mut &'a [u8]) -> Result<(u64, Value<'a>), Malformed> {
     let key = take_number(rest)?;
     let value = match key & 7 {
@@ -85,6 +90,7 @@ pub(crate) fn take_field<'a>(rest: &mut &'a [u8]) -> Result<(u64, Value<'a>), Ma
     if key >> 3 == 0 { Err(Malformed) } else { Ok((key >> 3, value)) }
 }
 
+#[inline]
 fn take_number(rest: &mut &[u8]) -> Result<u64, Malformed> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
@@ -97,6 +103,7 @@ fn take_number(rest: &mut &[u8]) -> Result<u64, Malformed> {
     Err(Malformed)
 }
 
+#[inline]
 fn put_number(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -105,6 +112,7 @@ fn put_number(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
+#[inline]
 fn put_bytes(number: u64, bytes: &[u8], out: &mut Vec<u8>) {
     put_number(number << 3 | BYTES, out);
     put_number(bytes.len() as u64, out);
@@ -289,7 +297,10 @@ impl<'a, M: Message<'a>> Field<'a> for Vec<M> {
             if self.len() == LIST_MAX {
                 return Err(Malformed);
             }
-            self.push(M::read(bytes)?);
+            // Messages are large, so each is read in its place.
+            let index = self.len();
+            self.resize_with(index + 1, M::default);
+            take_fields(&mut self[index], bytes)?;
         }
         Ok(())
     }

@@ -79,7 +79,7 @@ pub use types::outcome::Outcome;
 pub use types::policy::Policy;
 pub use types::query::{Answer, Query};
 pub use types::rejection::Rejection;
-pub use types::signal::{Signal, Stopping};
+pub use types::signal::{Signal, Stopping, Transition};
 pub use types::task::{PRIORITIES, Payload, TaskView};
 pub use types::task_state::State;
 pub use types::{id, options, policy, queue_policy, spread};

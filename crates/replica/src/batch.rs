@@ -38,9 +38,10 @@ impl Operations {
         if length < 0x80 {
             self.bytes[start] = length as u8;
         } else {
-            let mut prefix = Vec::new();
-            prefix.put_varint(length as u64);
-            self.bytes.splice(start..=start, prefix);
+            self.bytes[start] = length as u8 | 0x80;
+            self.bytes.put_varint(length as u64 >> 7);
+            let rest = &mut self.bytes[start + 1..];
+            rest.rotate_right(rest.len() - length);
         }
     }
 

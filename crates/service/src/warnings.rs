@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use api::json::Writer;
 use base::Millis;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Maximum number of warnings in an answer. One more says that others were left out.
 const WARNINGS_MAX: usize = 100;
@@ -33,9 +34,9 @@ impl Display for Warning {
     }
 }
 
-/// The warnings of one request.
+/// The warnings of one request. Without any, reading them takes no lock.
 #[derive(Debug, Default)]
-pub struct Warnings(Mutex<Vec<Warning>>);
+pub struct Warnings(OnceLock<Mutex<Vec<Warning>>>);
 
 impl Warnings {
     /// Adds a warning about a field.
@@ -62,8 +63,12 @@ impl Warnings {
         self.changed(field, asked.0 as f64 / 1e3, applied.0 as f64 / 1e3, rule);
     }
 
+    fn all(&self) -> Option<MutexGuard<'_, Vec<Warning>>> {
+        self.0.get().map(Mutex::lock)
+    }
+
     fn push(&self, warning: Warning) {
-        let mut all = self.0.lock();
+        let mut all = self.0.get_or_init(Mutex::default).lock();
         if all.len() < WARNINGS_MAX && !all.contains(&warning) {
             all.push(warning);
         } else if all.len() == WARNINGS_MAX {
@@ -74,9 +79,10 @@ impl Warnings {
 
     /// Runs `read` for the item at `place` in the array `list`. Its warnings get the path of the item.
     pub fn of_item<T>(&self, list: &str, place: usize, read: impl FnOnce() -> T) -> T {
-        let before = self.0.lock().len();
+        let before = self.all().map_or(0, |all| all.len());
         let item = read();
-        for warning in self.0.lock().iter_mut().take(WARNINGS_MAX).skip(before) {
+        let Some(mut all) = self.all() else { return item };
+        for warning in all.iter_mut().take(WARNINGS_MAX).skip(before) {
             warning.field = format!("{list}[{place}].{}", warning.field);
         }
         item
@@ -84,13 +90,13 @@ impl Warnings {
 
     /// Returns each warning as one text.
     pub fn texts(&self) -> Vec<String> {
-        self.0.lock().iter().map(Warning::to_string).collect()
+        self.all().map(|all| all.iter().map(Warning::to_string).collect()).unwrap_or_default()
     }
 
     /// Adds the member `warnings` to a JSON object, if there are any.
     pub fn append_to(&self, mut json: Vec<u8>) -> Vec<u8> {
-        let all = self.0.lock();
-        if all.is_empty() || json.pop_if(|last| *last == b'}').is_none() {
+        let Some(all) = self.all() else { return json };
+        if json.pop_if(|last| *last == b'}').is_none() {
             return json;
         }
         if json != b"{" {
@@ -119,7 +125,8 @@ pub struct WarningLog(Mutex<BTreeMap<&'static str, Instant>>);
 impl WarningLog {
     /// Logs the warnings of a request of `tenant`, except those of a kind that was logged recently.
     pub fn write(&self, tenant: &str, warnings: &Warnings) {
-        for Warning { kind, field, detail } in warnings.0.lock().iter() {
+        let Some(all) = warnings.all() else { return };
+        for Warning { kind, field, detail } in all.iter() {
             let mut logged = self.0.lock();
             if logged.get(kind).is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
                 logged.insert(kind, Instant::now());

@@ -23,6 +23,9 @@ const PREFACE: [u8; 14] = *b"PRI * HTTP/2.0";
 /// Bytes that the parsers accept beyond [`Options::header_bytes_max`].
 const EXPLAINED: usize = 64 << 10;
 
+/// The largest frame of HTTP/2 that a client may send. A message in one frame needs one write, and is not copied.
+const FRAME_BYTES_MAX: u32 = 64 << 10;
+
 /// An accepted connection.
 pub(crate) enum Accepted {
     /// Through a port.
@@ -124,6 +127,7 @@ impl<H: Handler> Connection<H> {
         let connection = server::conn::http2::Builder::new(SameThread)
             .timer(TokioTimer::new())
             .max_concurrent_streams(128)
+            .max_frame_size(FRAME_BYTES_MAX)
             .max_header_list_size(u32::try_from(options.header_bytes_max + EXPLAINED).unwrap_or(u32::MAX))
             .initial_stream_window_size(options.stream_window)
             .initial_connection_window_size(options.connection_window)

@@ -29,4 +29,3 @@ impl<S: StateMachine> SharedObserver<S> {
         }
     }
 }
-

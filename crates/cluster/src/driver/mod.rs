@@ -5,11 +5,11 @@
 //!
 //! The `pool` runs the steps of busy shards beside it. Other threads reach the loop through its `inbox`.
 
+pub(crate) mod hooks;
 mod illness;
 pub(crate) mod inbox;
 mod log;
 mod pool;
-pub(crate) mod hooks;
 mod recall;
 mod reporting;
 mod spills;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use base::ShardId;
 use base::machine::StateMachine;
-use replica::{Executor, ShardThreads, Step, StepKind};
+use replica::{Executor, InOrder, ShardThreads, Step, StepKind};
 
 use crate::driver::hooks::SharedObserver;
 use crate::requests::replies::ReplyTo;
@@ -74,6 +74,9 @@ impl<S: StateMachine> Pool<S> {
 
 impl<S: StateMachine> Executor<S, ReplyTo<S>> for Pool<S> {
     fn run(&mut self, steps: &mut Vec<Step<S, ReplyTo<S>>>) {
+        if self.threads.is_empty() {
+            return InOrder(seed).run(steps);
+        }
         let mut long = 0;
         for step in steps.drain(..) {
             let kind = step.kind();

@@ -54,19 +54,21 @@ impl<S: StateMachine> Compensations<S> {
         all.retain_mut(|pending| {
             match pending.attempt.as_mut().map(Receiver::try_recv) {
                 Some(Ok(Reply::Applied { .. }) | Err(TryRecvError::Closed)) => return false,
-                None | Some(Ok(Reply::Unavailable(Unavailable::NoLeader | Unavailable::Overloaded))) if now < pending.deadline => {
+                None | Some(Ok(Reply::Unavailable(Unavailable::NoLeader | Unavailable::Overloaded)))
+                    if now < pending.deadline =>
+                {
                     pending.attempt = send(pending.shard, &pending.operations);
                 }
                 Some(Err(TryRecvError::Empty)) if now < pending.deadline => {}
                 _ => {
- given_up += 1;
- return false;
- }
+                    given_up += 1;
+                    return false;
+                }
             }
             true
         });
         self.pending.lock().append(&mut all);
- given_up
+        given_up
     }
 }
 
@@ -94,6 +96,9 @@ mod tests {
     #[test]
     fn only_refusals_are_repeated_within_the_limits() {
         assert_eq!(repeats(1, Unavailable::NoLeader, [50, 100, REPEATED_FOR.0]), [(1, 0), (1, 0), (0, 1)]);
-        assert_eq!(repeats(PENDING_MAX + 1, Unavailable::Unknown, [50, 100, 150]), [(PENDING_MAX, 1), (0, PENDING_MAX), (0, 0)]);
+        assert_eq!(
+            repeats(PENDING_MAX + 1, Unavailable::Unknown, [50, 100, 150]),
+            [(PENDING_MAX, 1), (0, PENDING_MAX), (0, 0)]
+        );
     }
 }

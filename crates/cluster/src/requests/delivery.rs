@@ -56,7 +56,8 @@ impl<S: StateMachine> State<S> {
 
     /// Repeats the compensations that no leader has taken. Call it with every tick.
     pub(crate) fn repeat_compensations(&self, now: Mono) {
-        let count = self.requests.compensations.repeat(now, |shard, operations| self.send_compensation(shard, operations));
+        let count =
+            self.requests.compensations.repeat(now, |shard, operations| self.send_compensation(shard, operations));
         if count > 0 {
             let text = "no leader has confirmed that undelivered replies are undone; their leases may have to expire";
             tracing::warn!(event = "request.not_undone", count, "{text}");

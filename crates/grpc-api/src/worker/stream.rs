@@ -1,6 +1,6 @@
 //! Reads the messages of a worker, and remembers the leases that it holds.
 
-use std::collections::HashMap;
+use std::collections::hash_map::{Entry, HashMap};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -418,10 +418,11 @@ impl Stream {
         self.events -= events;
         self.out.extend_from_slice(&acks);
         for (task, is_held) in tasks {
-            let Some(held) = self.held.get_mut(&task).filter(|held| held.reports == number) else { continue };
-            held.reports = 0;
-            if !is_held || held.token.is_none() {
-                self.held.remove(&task);
+            match self.held.entry(task) {
+                Entry::Occupied(held) if held.get().reports != number => {}
+                Entry::Occupied(held) if is_held && held.get().token.is_some() => held.into_mut().reports = 0,
+                Entry::Occupied(held) => _ = held.remove(),
+                Entry::Vacant(_) => {}
             }
         }
     }

@@ -15,8 +15,8 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    pub(crate) fn record(&mut self, time: Millis) {
-        self.add_to(step_of(time.0), 1);
+    pub(crate) fn record(&mut self, time: Millis, count: u64) {
+        self.add_to(step_of(time.0), count);
     }
 
     pub(crate) fn add(&mut self, other: &Histogram) {
@@ -90,13 +90,13 @@ mod tests {
         assert_eq!(step_of(u64::MAX), STEPS - 1);
         for ms in [0, 1, 3, 5, 17, 999, 60_000, 86_400_000, u64::from(u32::MAX)] {
             let mut histogram = Histogram::default();
-            histogram.record(Millis(ms));
+            histogram.record(Millis(ms), 1);
             let shown = histogram.percentile(50).expect("there is one");
             assert!(shown.abs_diff(ms) * 8 <= ms, "{ms} is shown as {shown}");
         }
         assert_eq!(Histogram::default().percentile(50), None);
         let mut histogram = Histogram::default();
-        (0..100).rev().for_each(|number| histogram.record(Millis(if number < 95 { 1 } else { 3 })));
+        (0..100).rev().for_each(|number| histogram.record(Millis(if number < 95 { 1 } else { 3 }), 1));
         assert_eq!([50, 95, 99].map(|percent| histogram.percentile(percent)), [Some(1), Some(1), Some(3)]);
     }
 }

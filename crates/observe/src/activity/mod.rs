@@ -9,6 +9,7 @@ pub mod recent;
 use std::sync::Arc;
 
 pub use histogram::Histogram;
+use queue::{State, Transition};
 
 /// A kind of event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,8 +70,24 @@ impl Activity {
         PERCENTILES.map(|percent| self.ran.percentile(percent))
     }
 
-    pub(crate) fn note(&mut self, event: Event) {
-        self.events[event as usize] += 1;
+    /// Counts the same transition of `count` tasks.
+    pub(crate) fn note(&mut self, transition: Transition, count: u64) {
+        let event = match transition {
+            Transition::Created => Event::Created,
+            Transition::Claimed { .. } => Event::Claimed,
+            Transition::LeaseExpired => Event::Expired,
+            Transition::Retried => Event::Retried,
+            Transition::Ended { state: State::Completed, .. } => Event::Completed,
+            Transition::Ended { state: State::Failed, .. } => Event::Failed,
+            Transition::Ended { state: State::Dead, .. } => Event::Dead,
+            Transition::Ended { .. } => Event::Cancelled,
+        };
+        self.events[event as usize] += count;
+        match transition {
+            Transition::Claimed { waited } => self.waited.record(waited, count),
+            Transition::Ended { ran: Some(ran), .. } => self.ran.record(ran, count),
+            _ => {}
+        }
     }
 
     pub(crate) fn add(&mut self, other: &Activity) {

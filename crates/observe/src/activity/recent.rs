@@ -9,9 +9,9 @@ use std::time::Instant;
 
 use base::ShardId;
 use parking_lot::Mutex;
-use queue::{Signal, State};
+use queue::Signal;
 
-use crate::activity::{Activity, Event, Subject};
+use crate::activity::{Activity, Subject};
 use crate::observer::Observer;
 
 /// Maximum number of queues that are counted separately within a second. The events of further ones count only for
@@ -105,26 +105,7 @@ impl Observer for RecentActivity {
 impl Counted {
     fn count(&mut self, signal: &Signal) {
         match signal {
-            Signal::Created { tenant, command } => self.of(tenant, command).note(Event::Created),
-            Signal::Claimed { tenant, command, waited } => {
-                let activity = self.of(tenant, command);
-                activity.note(Event::Claimed);
-                activity.waited.record(*waited);
-            }
-            Signal::Retried { tenant, command } => self.of(tenant, command).note(Event::Retried),
-            Signal::LeaseExpired { tenant, command } => self.of(tenant, command).note(Event::Expired),
-            Signal::Ended { tenant, command, state, ran, .. } => {
-                let activity = self.of(tenant, command);
-                activity.note(match state {
-                    State::Completed => Event::Completed,
-                    State::Failed => Event::Failed,
-                    State::Dead => Event::Dead,
-                    _ => Event::Cancelled,
-                });
-                if let Some(ran) = ran {
-                    activity.ran.record(*ran);
-                }
-            }
+            Signal::Tasks { tenant, command, transition, count } => self.of(tenant, command).note(*transition, *count),
             Signal::QueueDeleted { tenant, command } => {
                 let queue = Subject { tenant: tenant.clone(), command: command.clone() };
                 // Its events remain those of its tenant.
@@ -156,10 +137,13 @@ impl Counted {
 
 #[cfg(test)]
 mod tests {
+    use queue::Transition;
+
     use super::*;
+    use crate::activity::Event;
 
     fn created(tenant: &str, command: &str) -> Signal {
-        Signal::Created { tenant: tenant.into(), command: command.into() }
+        Signal::Tasks { tenant: tenant.into(), command: command.into(), transition: Transition::Created, count: 1 }
     }
 
     fn counts(period: &Period) -> Vec<(&str, &str, u64)> {

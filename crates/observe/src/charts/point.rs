@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn the_format_is_fixed() {
         let mut activity = Activity { events: [1, 2, 3, 4, 5, 6, 7, 8], ..Activity::default() };
-        [2, 2, 1_000].into_iter().for_each(|ms| activity.waited.record(Millis(ms)));
+        [2, 2, 1_000].into_iter().for_each(|ms| activity.waited.record(Millis(ms), 1));
         let backlog = Backlog { tasks: [9, 10, 11, 12, 13], ready_queues: 14, oldest_ready: Some(15) };
         let point = Point { observed_ms: 300, activity, backlog: Some(backlog) };
         let bytes = [0xac, 2, 1, 2, 3, 4, 5, 6, 7, 8, 2, 2, 2, 35, 1, 0, 9, 10, 11, 12, 13, 14, 15];

@@ -186,7 +186,7 @@ impl Callbacks {
             ending: ending_of(view),
             tenant: view.tenant.clone(),
             command: view.command.clone(),
-            url: view.webhook.clone(),
+            url: view.webhook.as_ref().into(),
             ended: ctx.clocks.schedule,
             tries: 0,
             due: ctx.clocks.lease,

@@ -458,9 +458,9 @@ impl TaskDecoder {
             finished_at: fields.when(Fields::FINISHED_AT, || time(r))?,
             ended_at: fields.when(Fields::ENDED_AT, || Ok(Index(r.varint()?)))?,
             worker: fields.when(Fields::WORKER, || name(r, &mut self.worker))?,
-            error: fields.when(Fields::ERROR, || r.text())?.map(Arc::from).unwrap_or_default(),
-            webhook: fields.when(Fields::WEBHOOK, || r.text())?.map(Arc::from).unwrap_or_default(),
-            idempotency_key: fields.when(Fields::IDEMPOTENCY_KEY, || r.text())?.map(Arc::from).unwrap_or_default(),
+            error: fields.when(Fields::ERROR, || r.text())?.map(Box::from).unwrap_or_default(),
+            webhook: fields.when(Fields::WEBHOOK, || r.text())?.map(Box::from).unwrap_or_default(),
+            idempotency_key: fields.when(Fields::IDEMPOTENCY_KEY, || r.text())?.map(Box::from).unwrap_or_default(),
             payload: match fields.has(Fields::STORED) {
                 false => Payload::Resident(r.bytes()?.into()),
                 true => Payload::Stored(r.narrow()?),

@@ -112,7 +112,7 @@ impl Grouping {
         let group = self.groups.entry(key).or_insert_with(|| Group {
             tenant: task.tenant.clone(),
             command: task.command.clone(),
-            error: task.error.clone(),
+            error: task.error.as_ref().into(),
             error_type: details.kind.into(),
             count: 0,
             first_at: at,

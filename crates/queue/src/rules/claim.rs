@@ -14,7 +14,7 @@ use crate::types::history::HistoryKind;
 use crate::types::id::LeaseToken;
 use crate::types::op::Claim;
 use crate::types::outcome::{Grant, Outcome};
-use crate::types::signal::Signal;
+use crate::types::signal::Transition;
 use crate::types::task_state::State;
 
 /// A task that a claim has leased.
@@ -71,9 +71,7 @@ pub(crate) fn claim(
         }
         room = room.saturating_sub(size);
         let leased = lease(store, &selection, claim, &holder);
-        let queue = store.tasks().queue(selection.queue);
-        let (tenant, command) = (queue.tenant.clone(), queue.command.clone());
-        store.signal(Signal::Claimed { tenant, command, waited });
+        store.count_transition(selection.queue, Transition::Claimed { waited });
         on_leased(store, leased);
         count += 1;
     }

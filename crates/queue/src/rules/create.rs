@@ -21,7 +21,7 @@ use crate::types::options::TaskMetadata;
 use crate::types::outcome::{Created, Outcome};
 use crate::types::policy::ATTEMPTS_MAX;
 use crate::types::rejection::Rejection;
-use crate::types::signal::Signal;
+use crate::types::signal::Transition;
 use crate::types::task::Payload;
 
 /// Creates a task, unless its idempotency key is bound to an earlier one.
@@ -87,8 +87,7 @@ pub(crate) fn create(
     let slot = store.enter(task, due);
     let to = Some(store.tasks().get(slot).state());
     store.note(slot, HistoryKind::Created, &HistoryNote { to, ..HistoryNote::default() });
-    let (tenant, command) = (store.tasks().queue(queue).tenant.clone(), store.tasks().queue(queue).command.clone());
-    store.signal(Signal::Created { tenant, command });
+    store.count_transition(queue, Transition::Created);
     if create.starts_batch() {
         observer.on_batch_started(id, create, &store.context());
     }

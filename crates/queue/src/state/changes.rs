@@ -28,6 +28,10 @@ impl RecentChanges {
 
     /// Records that the entry changed a task.
     pub(crate) fn note(&mut self, entry: Index, task: u64) {
+        // A transition announces its task several times.
+        if self.unreported > 0 && self.changes.back() == Some(&(entry, task)) {
+            return;
+        }
         if self.changes.len() == CHANGES_MAX
             && let Some((forgotten, _)) = self.changes.pop_front()
         {

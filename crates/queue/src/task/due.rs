@@ -10,7 +10,7 @@ use crate::task::store::TaskStore;
 use crate::types::backoff::RetryDelay;
 use crate::types::failure::Failure;
 use crate::types::history::HistoryKind;
-use crate::types::signal::Signal;
+use crate::types::signal::Transition;
 use crate::types::task_state::State;
 
 impl TaskStore {
@@ -51,10 +51,8 @@ impl TaskStore {
                 Stage::Leased(_) => {
                     let queue = self.tasks.get(slot).queue;
                     self.change_queue(queue);
-                    let queue = &mut self.tasks.queues[queue as usize];
-                    queue.counters.totals.expired += 1;
-                    let (tenant, command) = (queue.tenant.clone(), queue.command.clone());
-                    self.effects.signals.push(Signal::LeaseExpired { tenant, command });
+                    self.tasks.queues[queue as usize].counters.totals.expired += 1;
+                    self.count_transition(queue, Transition::LeaseExpired);
                     self.end_attempt(slot, RetryDelay::Backoff, Failure::plain(LEASE_EXPIRED), observer);
                 }
                 Stage::Ready { .. } | Stage::Held => panic!("a ready task has no deadline"),

@@ -19,12 +19,15 @@ use crate::types::events::{EntryEvents, Queue};
 use crate::types::failure::{ErrorDetails, cut_middle, history_stack_bytes_max};
 use crate::types::history::{Actor, Entry, HistoryKind, REASON_BYTES_MAX};
 use crate::types::id::{TaskId, TaskKey};
-use crate::types::signal::Signal;
+use crate::types::signal::{Signal, Transition};
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
 
-/// Number of signals that are searched for earlier events of an entry.
+/// Number of signals that are searched for one that a new signal can join.
 const JOINED_WITHIN: usize = 16;
+
+/// Size up to which the events of several operations are joined, in bytes.
+const JOINED_BYTES_MAX: usize = 1 << 10;
 
 /// Details of a change for the history of a task.
 #[derive(Default)]
@@ -135,6 +138,21 @@ impl TaskStore {
         Ok(())
     }
 
+    /// Reports the transition of a task in `queue`. Most tasks of a request have equal ones, which share a signal.
+    pub(crate) fn count_transition(&mut self, queue: u32, transition: Transition) {
+        let queue = self.tasks.queue(queue);
+        let mut recent = self.effects.signals.iter_mut().rev().take(JOINED_WITHIN);
+        if let Some(Signal::Tasks { tenant, command, transition: last, count }) =
+            recent.find(|signal| !matches!(signal, Signal::Events(_)))
+            && (&*tenant, &*command, *last) == (&queue.tenant, &queue.command, transition)
+        {
+            *count += 1;
+        } else {
+            let (tenant, command) = (queue.tenant.clone(), queue.command.clone());
+            self.signal(Signal::Tasks { tenant, command, transition, count: 1 });
+        }
+    }
+
     /// Begins an entry. The events before the state was restored are unknown.
     pub(crate) fn begin_events(&mut self) {
         self.events.place = 0;
@@ -156,6 +174,7 @@ impl TaskStore {
             Signal::Events(events) => Some(events),
             _ => None,
         });
+        let earlier = earlier.filter(|earlier| earlier.bytes.len() + self.events.bytes.len() <= JOINED_BYTES_MAX);
         match earlier.filter(|earlier| (earlier.shard, earlier.index) == (shard, index)) {
             Some(earlier) => {
                 earlier.count += count;
@@ -163,7 +182,7 @@ impl TaskStore {
             }
             None => {
                 let (term, at, first) = (self.entry.term, self.clocks.schedule, self.events.place);
-                let bytes = std::mem::take(&mut self.events.bytes);
+                let bytes = std::mem::replace(&mut self.events.bytes, Vec::with_capacity(JOINED_BYTES_MAX));
                 self.effects.signals.push(Signal::Events(EntryEvents { shard, index, term, at, first, count, bytes }));
             }
         }

@@ -31,7 +31,7 @@ use crate::types::failure::{ErrorDetails, Failure, STACK_BYTES_MAX, live_stack_b
 use crate::types::history::{Actor, HistoryKind};
 use crate::types::op::Originator;
 use crate::types::options::{EXPIRED, TaskMetadata};
-use crate::types::signal::Signal;
+use crate::types::signal::{Signal, Transition};
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
 
@@ -252,8 +252,7 @@ impl TaskStore {
             lease: None,
         };
         self.note(slot, what, &note);
-        let queue = self.tasks.queue(self.tasks.get(slot).queue);
-        self.effects.signals.push(Signal::Retried { tenant: queue.tenant.clone(), command: queue.command.clone() });
+        self.count_transition(self.tasks.get(slot).queue, Transition::Retried);
         AttemptEnd::Retried { delay, attempts }
     }
 
@@ -329,8 +328,7 @@ impl TaskStore {
             _ => &mut totals.cancelled,
         };
         *total += 1;
-        let (tenant, command) = (view.tenant.clone(), view.command.clone());
-        self.effects.signals.push(Signal::Ended { tenant, command, state, lived: now - task.created_at, ran });
+        self.count_transition(task.queue, Transition::Ended { state, lived: now - task.created_at, ran });
         let contents = attach(&mut view, ending);
         if view.options.as_ref().is_some_and(|options| options.trace_parent.is_some() || options.is_of_slot()) {
             self.effects.signals.push(Signal::Traced(Arc::new(view.clone())));

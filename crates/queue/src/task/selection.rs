@@ -14,6 +14,9 @@ use crate::types::op::{Claim, ClaimOrder};
 use crate::types::stats::Offer;
 use crate::types::task::PRIORITIES;
 
+/// Number of the last woken keys among which a key is not repeated.
+const RECENT_KEYS: usize = 16;
+
 impl TaskStore {
     /// Selects the ready task for a claim. The result contains the queue whose turn it was, if turns decided.
     pub(crate) fn next_for(&self, claim: &Claim<'_>) -> Option<Selection> {
@@ -168,7 +171,8 @@ impl TaskStore {
         let entry = &self.tasks.queues[queue as usize];
         let newcomers = entry.limiter.as_ref().map(|_| place_in(&entry.tenant, &entry.command));
         for key in entry.wait_keys.into_iter().chain(newcomers) {
-            if !self.effects.woken.contains(&key) {
+            // A key may repeat, and a search of all would make a large entry quadratic.
+            if !self.effects.woken.iter().rev().take(RECENT_KEYS).any(|woken| *woken == key) {
                 self.effects.woken.push(key);
             }
         }

@@ -214,7 +214,7 @@ impl TaskStore {
     pub(crate) fn view(&self, task: &Task) -> TaskView {
         let queue = &self.tasks.queues[task.queue as usize];
         let lease = task.lease();
-        let text = |field| task.text(field).map(Arc::from).unwrap_or_default();
+        let text = |field| task.text(field).map(Box::from).unwrap_or_default();
         TaskView {
             id: self.id(task.key),
             tenant: queue.tenant.clone(),

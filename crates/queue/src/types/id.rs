@@ -96,7 +96,7 @@ fn hex(bytes: [u8; 16]) -> [u8; 32] {
 }
 
 /// Decodes 32 hexadecimal digits in either case. It has no branch on a digit, which the processor could not predict.
-fn unhex(digits: &[u8; 32]) -> Option<[u8; 16]> {
+pub(crate) fn unhex(digits: &[u8; 32]) -> Option<[u8; 16]> {
     let is_digit = |digit: u8| (digit.wrapping_sub(b'0') < 10) | ((digit | 0x20).wrapping_sub(b'a') < 6);
     let value = |digit: u8| (digit & 0xf) + 9 * (digit >> 6 & 1);
     let bytes = std::array::from_fn(|place| value(digits[2 * place]) << 4 | value(digits[2 * place + 1]));

@@ -7,6 +7,8 @@ use std::fmt;
 
 use base::Index;
 
+use crate::types::id::unhex;
+
 /// Maximum number of sessions of a tenant in a shard, until the first [`crate::Op::ForgetSessions`].
 pub const SESSIONS_MAX: usize = 1 << 20;
 
@@ -72,8 +74,8 @@ impl fmt::Display for SessionKey {
 }
 
 fn session_id(text: &str) -> Option<SessionId> {
-    let is_lower_hex = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    u128::from_str_radix(text, 16).ok().filter(|_| is_lower_hex).map(u128::to_be_bytes)
+    let digits: &[u8; 32] = text.as_bytes().try_into().ok()?;
+    unhex(digits).filter(|_| *digits == digits.map(|digit| digit.to_ascii_lowercase()))
 }
 
 /// Reads a positive number without a sign or leading zeros.

@@ -22,31 +22,45 @@ pub struct Stopping {
     pub forced: bool,
 }
 
+/// A change of a task that metrics and charts count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transition {
+    /// It was created.
+    Created,
+    /// It was leased.
+    Claimed {
+        /// The time for which it was ready.
+        waited: Millis,
+    },
+    /// Its lease expired.
+    LeaseExpired,
+    /// An attempt failed or its lease expired, and the task gets another one.
+    Retried,
+    /// It ended.
+    Ended {
+        /// The state in which it ended.
+        state: State,
+        /// The time from creation to end.
+        lived: Millis,
+        /// The time from the last claim to the end. `None` if the task was not leased, or was leased before the state
+        /// was restored.
+        ran: Option<Millis>,
+    },
+}
+
 /// A signal for observers.
 #[derive(Clone, Debug)]
 pub enum Signal {
-    /// A task was created.
-    Created {
+    /// The same has happened to tasks of a queue, one after the other.
+    Tasks {
         /// The tenant of the queue.
         tenant: Arc<str>,
         /// The name of the queue.
         command: Arc<str>,
-    },
-    /// A task was leased.
-    Claimed {
-        /// The tenant of the queue.
-        tenant: Arc<str>,
-        /// The name of the queue.
-        command: Arc<str>,
-        /// The time for which the task was ready.
-        waited: Millis,
-    },
-    /// An attempt failed or its lease expired, and the task gets another one.
-    Retried {
-        /// The tenant of the queue.
-        tenant: Arc<str>,
-        /// The name of the queue.
-        command: Arc<str>,
+        /// What has happened.
+        transition: Transition,
+        /// The number of tasks.
+        count: u64,
     },
     /// A queue was deleted.
     QueueDeleted {
@@ -57,20 +71,6 @@ pub enum Signal {
     },
     /// The shard has received a part of a spread queue.
     Spread(Arc<QueuePart>),
-    /// A task ended.
-    Ended {
-        /// The tenant of the queue.
-        tenant: Arc<str>,
-        /// The name of the queue.
-        command: Arc<str>,
-        /// The state in which it ended.
-        state: State,
-        /// The time from creation to end.
-        lived: Millis,
-        /// The time from the last claim to the end. `None` if the task was not leased, or was leased before the state
-        /// was restored.
-        ran: Option<Millis>,
-    },
     /// A task that belongs to a trace or to a slot of a schedule has ended. Contains its history.
     Traced(Arc<TaskView>),
     /// The worker of a leased task should stop, because a client has cancelled the task.
@@ -94,11 +94,4 @@ pub enum Signal {
     Schedules,
     /// The leader must send operations to other shards, or wake batches.
     Outbox,
-    /// A lease expired.
-    LeaseExpired {
-        /// The tenant of the queue.
-        tenant: Arc<str>,
-        /// The name of the queue.
-        command: Arc<str>,
-    },
 }

@@ -35,7 +35,7 @@ pub struct TaskView {
     /// The maximum number of attempts.
     pub max_attempts: u32,
     /// The reason why the task ended. For a live task, the error of the last failed attempt.
-    pub error: Arc<str>,
+    pub error: Box<str>,
     /// The estimated time at which a delayed task becomes ready.
     pub run_at: Option<ScheduleTime>,
     /// The creation time.
@@ -49,9 +49,9 @@ pub struct TaskView {
     /// The result of the worker, as JSON.
     pub result: Option<Arc<[u8]>>,
     /// The URL that receives a webhook when the task ends. May be empty.
-    pub webhook: Arc<str>,
+    pub webhook: Box<str>,
     /// The idempotency key. May be empty.
-    pub idempotency_key: Arc<str>,
+    pub idempotency_key: Box<str>,
     /// Whether the worker was asked to stop.
     pub cancel_requested: bool,
     /// Rare properties, if the task has any.

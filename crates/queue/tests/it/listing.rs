@@ -276,7 +276,7 @@ fn fits(filter: &Filter, task: &TaskView) -> bool {
         && within(&filter.created, Some(task.created_at.0))
         && within(&filter.finished, task.finished_at.map(|time| time.0))
         && within(&filter.run_at, task.run_at.map(|time| time.0))
-        && filter.idempotency_key.as_ref().is_none_or(|key| *key == task.idempotency_key)
+        && filter.idempotency_key.as_ref().is_none_or(|key| **key == *task.idempotency_key)
         && filter.error_part.as_ref().is_none_or(|part| task.error.to_lowercase().contains(&**part))
         && filter.fingerprint.is_none_or(|wanted| fingerprint(&task.command, "", &task.error) == wanted)
 }

@@ -70,7 +70,7 @@ pub(super) async fn output_of(
     let (_, task) = lookup::without_payload(shards, &search).await?;
     let task = task.filter(|task| (task.state == State::Completed) == has_completed);
     if !has_completed {
-        return Ok(task.map(|task| task.error.clone()).filter(|error| !error.is_empty()));
+        return Ok(task.map(|task| Arc::<str>::from(&*task.error)).filter(|error| !error.is_empty()));
     }
     Ok(task.and_then(|task| str::from_utf8(task.result.as_deref()?).ok().map(Into::into)))
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use base::Millis;
+use queue::Transition;
 use storage::charts::FILE;
 
 use super::*;
@@ -27,10 +28,7 @@ fn folder() -> tempfile::TempDir {
 /// `count` claims of tasks that have waited for `waited_ms`.
 fn claims(count: u64, waited_ms: u64) -> Activity {
     let mut activity = Activity::default();
-    for _ in 0..count {
-        activity.note(Event::Claimed);
-        activity.waited.record(Millis(waited_ms));
-    }
+    activity.note(Transition::Claimed { waited: Millis(waited_ms) }, count);
     activity
 }
 
