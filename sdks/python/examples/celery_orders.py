@@ -13,6 +13,7 @@ from celery import Celery, chord
 
 app = Celery("celery_orders")
 app.conf.broker_transport = "codeq.celery:Transport"
+app.conf.broker_connection_retry_on_startup = True  # Celery 5.3 warns without it, with any broker.
 
 CENTS = {"tea": 450, "cup": 1200}
 

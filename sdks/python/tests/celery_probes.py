@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
+import signal
 import time
 from pathlib import Path
 from typing import Any
@@ -76,3 +78,18 @@ def grow(self: Any) -> str:
 @app.task(name="send_too_much")
 def send_too_much() -> None:
     echo.delay("x" * (1 << 20))
+
+
+@app.task(name="compute", acks_late=True)
+def compute(name: str) -> str:
+    """Lets no other greenlet run, and fails if its thread has an event loop."""
+    asyncio.run(asyncio.sleep(0))
+    record(name)
+    os.system("until test -e released; do sleep 0.1; done")
+    return name
+
+
+@app.task(name="crash", acks_late=True, reject_on_worker_lost=True)
+def crash() -> None:
+    record("crash")
+    os.kill(os.getpid(), signal.SIGKILL)

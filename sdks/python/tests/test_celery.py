@@ -34,8 +34,8 @@ class Site:
         """`settings` are further settings of Celery."""
         url = ";".join(server.url.replace("http", "codeq") for server in servers)
         self.queue, self.folder = f"celery.{uuid4().hex}", folder
-        self.settings = {"broker_transport": "codeq.celery:Transport", "broker_url": url, "result_backend": url}
-        self.settings |= {"task_default_queue": self.queue, "worker_proc_alive_timeout": LONGEST, **settings}  # type: ignore[dict-item]
+        self.settings: dict[str, object] = {"broker_transport": "codeq.celery:Transport", "broker_url": url, "result_backend": url}
+        self.settings |= {"task_default_queue": self.queue, "worker_proc_alive_timeout": LONGEST, **settings}
         self.celery = Celery(set_as_current=False)
         self.celery.conf.update(self.settings)
         self.codeq = Codeq([server.url for server in servers])
@@ -76,6 +76,8 @@ class Site:
 def program(arguments: list[str], folder: Path, environment: dict[str, str]) -> Iterator[subprocess.Popen[bytes]]:
     """Runs Python with its output in the file `log`, and kills it with its children after the block."""
     command = [sys.executable, *arguments]
+    # The variable can select another version of Celery.
+    environment["PYTHONPATH"] += os.pathsep + os.environ.get("PYTHONPATH", "")
     with (
         (folder / "log").open("ab") as log,
         subprocess.Popen(command, cwd=folder, env=environment, stdout=log, stderr=log, start_new_session=True) as process,
@@ -205,6 +207,35 @@ def test_running_and_prefetched_tasks_keep_their_leases(server: Server, tmp_path
         assert [(task.state, task.attempts) for task in map(site.ended, results)] == [("COMPLETED", 1)] * 2
         assert site.ended(cancelled).state == "CANCELLED"
     assert site.runs() == ["prefetched", "running"]
+
+
+def test_greenlets_that_compute_keep_their_leases(server: Server, tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        started = []
+        for pool in ("gevent", "eventlet"):
+            (tmp_path / pool).mkdir()
+            named = server.url.replace("http://127.0.0.1", "codeq://localhost")
+            site = Site([server], tmp_path / pool, broker_url=named, broker_transport_options={"lease": LEASE})
+            started.append((site, site.call("compute", "once").delay(), stack.enter_context(site.worker(f"--pool={pool}"))))
+        until(lambda: all(site.runs() for site, _, _ in started), "the tasks run")
+        site.outlast_lease(LEASE)
+        for site, result, worker in started:
+            site.release()
+            assert (result.get(LONGEST), site.ended(result).attempts, site.runs()) == ("once", 1, ["once"])
+            assert site.codeq.wait(site.codeq.create(site.queue, 7).id, LONGEST).state == "FAILED"
+            worker.terminate()
+            assert worker.wait(LONGEST) == 0
+            assert "the payload needs the form" in (site.folder / "log").read_text()
+
+
+def test_a_task_that_kills_its_process_becomes_a_dead_letter(server: Server, tmp_path: Path) -> None:
+    site = Site([server], tmp_path, worker_lost_wait=0.1)
+    task = site.codeq.create(site.queue, {"task": "crash"}, max_attempts=2)
+    with site.worker("--hostname=w1@x", "--concurrency=2") as worker:
+        dead = site.codeq.wait(task.id, LONGEST)
+        assert (dead.state, site.runs()) == ("DEAD", ["crash"] * 2)
+        assert "WorkerLostError" in (dead.error_type or "")
+        assert (f"w1:x:{worker.pid}", 2) in [(each.name, each.slots) for info in site.codeq.workers() for each in info.instances]
 
 
 def test_a_lost_worker_repeats_only_late_acknowledgements(server: Server, tmp_path: Path) -> None:

@@ -125,6 +125,14 @@ def test_routes_and_what_reaches_no_queue(celery: Any, app: Codeq, queue: str) -
         celery.send_task("mail", ["x" * (1 << 20)])
 
 
+def test_an_unread_reply_expires(server: Server, app: Codeq, queue: str) -> None:
+    with Celery(broker=url_of(server), backend="rpc://", set_as_current=False) as celery:
+        celery.conf.update(broker_transport=TRANSPORT, result_expires=0.1)
+        celery.backend.mark_as_done("1", 7, Context(id="1", reply_to=queue, correlation_id="1"))
+    [reply] = app.find(queue=queue)
+    assert app.wait(reply.id, LONGEST).error == "EXPIRED"
+
+
 def test_settings(servers: Run, server: Server) -> None:
     settings = Settings.read(["codeqs://:a%2Fb@one:1", "codeq://two:2/"], {"max_retries": 1})
     assert (settings.endpoints, settings.token) == (["https://one:1", "http://two:2"], "a/b")
@@ -427,5 +435,6 @@ def test_retry_decides_whether_new_and_used_connections_repeat(servers: Run, que
                 assert len(left) == len(outage) - 1
                 celery.send_task("a")
             left[:] = outage
-            celery.amqp._retry_publish(celery.send_task, "a")  # As for the next task of a chain.
+            # As for the next task of a chain, for which Celery has a loop of its own since 5.7.
+            getattr(celery.amqp, "_retry_publish", lambda send, name: send(name))(celery.send_task, "a")
     assert Codeq(servers.server.url).queues.get(queue).ready == 3

@@ -168,6 +168,17 @@ pub(super) const SDKS: &[Sdk] = &[
                 $tools/mypy",
             ),
             ("tests", "cd \"$SDK\"; \"$OLDPWD/venv/bin/pytest\""),
+            (
+                "tools",
+                "PIP_CONSTRAINT= venv/bin/pip install --quiet --no-compile --no-deps --target oldest \
+                    --requirement \"$SDK/oldest-celery.txt\"",
+            ),
+            // The other tests mostly wait for leases, which do not depend on the version.
+            (
+                "celery",
+                "cd \"$SDK\"; PYTHONPATH=$OLDPWD/oldest \"$OLDPWD/venv/bin/pytest\" tests/test_celery*.py \
+                    -k 'not leases and not lost_worker and not leader'",
+            ),
             // Django's tasks need Python 3.12.
             (
                 "tools",

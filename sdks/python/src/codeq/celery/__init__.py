@@ -4,13 +4,14 @@
     broker_url = result_backend = "codeq://localhost:8080"
 
 Reading order: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `holder` (claims and leases), `order`,
-`inbox`, `outcomes` (how a Celery task has ended), `backend`, `entries` (values by key), `chords`.
+`inbox`, `threads`, `outcomes` (how a Celery task has ended), `backend`, `entries` (values by key), `chords`.
 """
 
-from celery.signals import task_received
+from celery.signals import celeryd_after_setup, task_received
 from kombu.transport import TRANSPORT_ALIASES
 
 from .backend import Backend
+from .identity import note_worker
 from .outcomes import watch
 from .settings import SCHEMES
 from .transport import Transport
@@ -20,3 +21,4 @@ __all__ = ["Backend", "Transport"]
 # When kombu turns to the next of several URLs, it finds the transport by the scheme.
 TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, "codeq.celery:Transport"))
 task_received.connect(watch)
+celeryd_after_setup.connect(note_worker)

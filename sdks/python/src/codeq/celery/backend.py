@@ -65,6 +65,10 @@ class Backend(KeyValueStoreBackend):
 
     # Values
 
+    def get_key_for_task(self, task_id: Any, key: str = "") -> Any:
+        """Accepts a `UUID` also with the versions of Celery that do not."""
+        return super().get_key_for_task(task_id and str(task_id), key)
+
     def get(self, key: bytes) -> Value | None:
         """Returns the value of a key."""
         return self.mget([key])[0]
@@ -197,5 +201,9 @@ class Backend(KeyValueStoreBackend):
 
     @property
     def _chord_lifetime(self) -> float | None:
-        lifetime: float | None = self.chord_expires
-        return lifetime and (max(lifetime, CHORD_LIFETIME_MIN) if self.app.conf.result_chord_expires is None else lifetime)
+        # Celery has this setting since 5.7.
+        own = self.app.conf.get("result_chord_expires")
+        lifetime: float | None = (
+            self.expires and max(self.expires, CHORD_LIFETIME_MIN) if own is None else self.prepare_expires(own)
+        )
+        return lifetime

@@ -13,11 +13,9 @@ import asyncio
 import atexit
 import logging
 import os
-import selectors
-import threading
 import time
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -32,10 +30,12 @@ from ..errors import Error, Refused
 from ..job import Job
 from ..task import Task
 from ..worker.claims import CLAIM_MAX
-from ..worker.identity import default_instance, worker_header
+from ..worker.identity import worker_header
 from ..worker.leases import Held, Leases
 from ..worker.reports import Reports
 from ..worker.worker import CLAIM_END
+from . import threads
+from .identity import name_and_slots
 from .inbox import Inbox
 from .messages import Raw, queue_of, to_message
 from .order import QueueOrder
@@ -71,6 +71,8 @@ class Delivery:
     is_acknowledged: bool = False
     failure: Report | None = None
     """The outcome while Celery decides whether to acknowledge or to return the message."""
+    crash: Report | None = None
+    """The outcome if the task has ended with its process, and Celery returns the message. It uses an attempt."""
     mark: asyncio.TimerHandle | None = None
 
     @property
@@ -98,10 +100,8 @@ class Holder:
         self._queues: Sequence[str] = ()
         self._claiming: tuple[asyncio.Task[None], asyncio.Event] | None = None
         self._calls: set[asyncio.Task[None]] = set()
-        # A forked process would share an epoll instance, and its cleanup would remove the sockets of this process from it.
-        self._loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
-        self._thread = threading.Thread(target=self._loop.run_forever, name="codeq-celery", daemon=True)
-        self._thread.start()
+        self._loop, self._is_closed = threads.Loop(), False
+        threads.start(self._run)
         atexit.register(self.close)
 
     def consume(self, queues: Sequence[str]) -> None:
@@ -138,14 +138,18 @@ class Holder:
         atexit.unregister(self.close)
         if self._is_running:
             self._wait_for(self._close())
-            self._loop.call_soon_threadsafe(self._loop.stop)
-            self._thread.join()
-            self._loop.close()
-            self._client.close()
+            self._soon(self._loop.stop)
+            self._is_closed = True
+            threads.flush_log()
+
+    def _run(self) -> None:
+        self._loop.run_forever()
+        self._loop.close()
+        self._client.close()
 
     @property
     def _is_running(self) -> bool:
-        return self._process == os.getpid() and self._thread.is_alive()
+        return self._process == os.getpid() and not self._is_closed
 
     def _soon(self, action: Callable[..., None], *arguments: object) -> None:
         if self._is_running:
@@ -156,7 +160,10 @@ class Holder:
         if not self._is_running:
             work.close()
             return None
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+        with closing(Inbox[asyncio.Task[T]]()) as ended:
+            self._loop.call_soon_threadsafe(lambda: self._loop.create_task(work).add_done_callback(lambda call: ended.put([call])))
+            call = ended.take(None)
+        return call.result() if call else None
 
     # Claims
 
@@ -234,8 +241,8 @@ class Holder:
             self._inbox.put([with_advice(error, "worker_token")])
 
     async def _claim(self, queues: Sequence[str], count: int, wait: float, stop: asyncio.Event) -> list[Delivery]:
-        names, slots = {queue_of(queue): queue for queue in queues}, self._prefetch or CLAIM_MAX
-        claimant = Claimant(default_instance(), slots, self._settings.lease, worker_header(slots), order="request")
+        names, (instance, slots) = {queue_of(queue): queue for queue in queues}, name_and_slots(self._prefetch or CLAIM_MAX)
+        claimant = Claimant(instance, slots, self._settings.lease, worker_header(slots), order="request")
         flow = attempts.claim(self._client._calls, claimant, list(names), count=count, wait=wait, stop=stop)
         tasks = await self._client._transport.adrive(flow)
         return [delivery for task in tasks if (delivery := self._hold(task, names[task.queue]))]
@@ -277,7 +284,9 @@ class Holder:
             delivery.failure = outcome
 
     def _reject(self, delivery: Delivery, requeue: bool) -> None:
-        if requeue:
+        if requeue and delivery.crash:
+            self._finish(delivery, delivery.crash)
+        elif requeue:
             self._end(delivery, lambda task: self._release(task, was_delivered=True))
         else:
             why = "the worker has rejected the message, for example because it does not know the task; see its log"

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import socket
-import threading
+import time
 from collections import deque
 from collections.abc import Callable
 from typing import Generic, TypeVar
+
+from ..http.waiting import POLL_MAX, is_ready
+from .threads import new_lock
 
 T = TypeVar("T")
 
@@ -18,28 +22,31 @@ class Inbox(Generic[T]):
         """Starts empty."""
         self.socket, self._writer = socket.socketpair()
         self._items: deque[T] = deque()
-        self._filled = threading.Condition()
+        self._lock = new_lock()
 
     def put(self, items: list[T]) -> None:
         """Appends items."""
-        with self._filled:
-            if items and not self._items:
+        with self._lock:
+            if items and not self._items and self._writer.fileno() >= 0:
                 self._writer.send(b".")
             self._items += items
-            self._filled.notify_all()
 
     def take(self, timeout: float | None) -> T | None:
-        """Returns the oldest item, or `None` after `timeout` seconds."""
-        with self._filled:
-            if not self._filled.wait_for(lambda: self._items, timeout):
+        """Returns the oldest item, or `None` after `timeout` seconds. Other greenlets run meanwhile."""
+        until = time.monotonic() + (math.inf if timeout is None else timeout)
+        while True:
+            with self._lock:
+                if len(self._items) == 1:
+                    self.socket.recv(1)
+                if self._items:
+                    return self._items.popleft()
+            if (left := until - time.monotonic()) <= 0:
                 return None
-            if len(self._items) == 1:
-                self.socket.recv(1)
-            return self._items.popleft()
+            is_ready(self.socket, False, min(left, POLL_MAX))
 
     def remove(self, is_unwanted: Callable[[T], bool]) -> list[T]:
         """Removes and returns the items for which `is_unwanted` is true."""
-        with self._filled:
+        with self._lock:
             removed = [item for item in self._items if is_unwanted(item)]
             self._items = deque(item for item in self._items if not is_unwanted(item))
             if removed and not self._items:
@@ -48,5 +55,6 @@ class Inbox(Generic[T]):
 
     def close(self) -> None:
         """Closes the sockets."""
+        with self._lock:
+            self._writer.close()
         self.socket.close()
-        self._writer.close()

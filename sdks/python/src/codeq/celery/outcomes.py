@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from billiard.einfo import ExceptionWithTraceback
-from celery.exceptions import Ignore, Retry
+from celery.exceptions import Ignore, Retry, TimeLimitExceeded, WorkerLostError
 from celery.worker.state import task_ready
 
 from ..attempts import Report
@@ -52,24 +52,30 @@ def _watch(request: Any, delivery: Delivery) -> None:
         return plain.on_success(request, outcome, **options)
 
     def on_failure(info: Any, *arguments: Any, **options: Any) -> Any:
-        holder.note(delivery, _failure(delivery, info))
+        error = info.exception.exc if isinstance(info.exception, ExceptionWithTraceback) else info.exception
+        if isinstance(error, WorkerLostError | TimeLimitExceeded):
+            delivery.crash = _failure(delivery, error, info.traceback, retry=True)
+        holder.note(delivery, _failure(delivery, error, info.traceback))
         return plain.on_failure(request, info, *arguments, **options)
 
     def on_timeout(soft: bool, timeout: float) -> Any:
         if not soft:
-            holder.note(delivery, Report(task, error=f"TimeLimitExceeded: the task has reached its time limit of {timeout:g} s"))
+            why = f"TimeLimitExceeded: the task has reached its time limit of {timeout:g} s"
+            delivery.crash = Report(task, error=why, retry=True)
+            holder.note(delivery, Report(task, error=why))
         return plain.on_timeout(request, soft, timeout)
 
     for method in (revoked, acknowledge, on_success, on_failure, on_timeout):
         setattr(request, method.__name__, method)
 
 
-def _failure(delivery: Delivery, info: Any) -> Report:
-    error = info.exception.exc if isinstance(info.exception, ExceptionWithTraceback) else info.exception
+def _failure(delivery: Delivery, error: BaseException, traceback: str, *, retry: bool = False) -> Report:
     if isinstance(error, Ignore):
         return Report(delivery.task, result=b"{}")
     cause = error.exc if isinstance(error, Retry) and isinstance(error.exc, BaseException) else error
-    report = Report(delivery.task, error=str(error) if isinstance(error, Retry) else f"{type(error).__name__}: {error}")
+    report = Report(
+        delivery.task, error=str(error) if isinstance(error, Retry) else f"{type(error).__name__}: {error}", retry=retry
+    )
     # An exception from another process has no traceback. Celery passes its text.
-    report.add_cause(describe(error, cause, info.traceback))
+    report.add_cause(describe(error, cause, traceback))
     return report

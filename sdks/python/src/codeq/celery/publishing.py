@@ -1,4 +1,4 @@
-"""Finds the argument `retry` of the publication in progress.
+"""Finds what Celery knows of the publication in progress, such as the argument `retry`.
 
 kombu does not pass it to a transport, and has no hook that sees it, so this module reads it from the stack. Leaving all repeats
 to kombu is no alternative: its default policy ends after 0.6 s, and each of its repeats has a new idempotency key.
@@ -7,18 +7,26 @@ to kombu is no alternative: its default policy ends after 0.6 s, and each of its
 from __future__ import annotations
 
 import inspect
+from typing import Any
 
 
 def wants_retries() -> bool | None:
     """Returns `retry`, or `None` outside of a publication and while kombu reconnects between its own repeats."""
-    frame, retry = inspect.currentframe(), None
+    if not caller("kombu.messaging", "_publish"):
+        return None
+    # For the next task of a chain, Celery has a loop of its own, and passes `retry=False` to kombu.
+    return bool(caller("kombu.messaging", "publish").get("retry") or caller("celery.app.amqp", "send_task_message").get("retry"))
+
+
+def reply_lifetime() -> float | None:
+    """Returns `result_expires` in seconds, if the backend `rpc://` publishes a result."""
+    return getattr(caller("celery.backends.rpc", "store_result").get("self"), "expires", None)
+
+
+def caller(module: str, function: str) -> dict[str, Any]:
+    """Returns the variables of the innermost call of a function, or none if the stack does not contain it."""
+    frame = inspect.currentframe()
     while frame := frame and frame.f_back:
-        name = frame.f_code.co_name
-        if name == "_publish" and retry is None and frame.f_globals["__name__"] == "kombu.messaging":
-            retry = bool(frame.f_locals.get("retry", True))
-            if retry:
-                break
-        # For the next task of a chain, Celery has a loop of its own, and passes `retry=False` to kombu.
-        elif name == "send_task_message" and retry is not None:
-            return bool(frame.f_locals.get("retry", True))
-    return retry
+        if frame.f_code.co_name == function and frame.f_globals["__name__"] == module:
+            return frame.f_locals
+    return {}

@@ -22,8 +22,9 @@ from ..version import VERSION
 from .holder import Delivery, Holder
 from .inbox import Inbox
 from .messages import Raw, header_time, queue_of, to_task
-from .publishing import wants_retries
+from .publishing import reply_lifetime, wants_retries
 from .settings import Settings, with_advice
+from .threads import flush_log
 
 
 class Message(virtual.Message):
@@ -37,7 +38,7 @@ class Channel(virtual.Channel):
 
     connection: Transport
     Message = Message
-    body_encoding = "utf-8"  # Leaves bodies as they are, for `messages`.
+    body_encoding = None  # Leaves bodies as they are, for `messages`.
     from_transport_options = ("deadletter_queue",)
 
     def __init__(self, connection: Transport, **options: Any) -> None:
@@ -91,6 +92,9 @@ class Channel(virtual.Channel):
 
     def _put(self, queue: str, message: Raw, **_: Any) -> None:
         client = self.connection.producer
+        # With other brokers, the queue of the replies expires.
+        if "task" not in message["headers"] and (lifetime := reply_lifetime()):
+            message["properties"]["expiration"] = str(round(lifetime * 1000))
         priority = self._get_message_priority(message, reverse=self.connection.settings.reverse_priorities)
         client._transport.drive(client._create(to_task(queue, message, priority)))
 
@@ -255,6 +259,7 @@ class Transport(virtual.Transport):
             raise TimeoutError("timed out")
 
     def _deliver_next(self, timeout: float | None) -> bool:
+        flush_log()
         item = self.inbox.take(timeout)
         if isinstance(item, Exception):
             raise item

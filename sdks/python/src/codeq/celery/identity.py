@@ -1,0 +1,24 @@
+"""How a Celery worker appears in the list of workers."""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Any
+
+from ..worker.identity import INSTANCE_MAX, default_instance
+
+_workers: dict[int, tuple[str, int]] = {}
+"""The name and the concurrency, by process. The processes of a pool do not inherit them."""
+
+
+def note_worker(sender: str, instance: Any, **_: Any) -> None:
+    """Receives the signal `celeryd_after_setup`. The node `w1@x` becomes `w1:x:PID`."""
+    name = re.sub("[^A-Za-z0-9._:-]", "-", f"{sender.replace('@', ':')}:{os.getpid()}")
+    slots = 1 if instance.pool_cls.__module__.endswith(".solo") else instance.max_concurrency or instance.concurrency
+    _workers[os.getpid()] = name[-INSTANCE_MAX:], slots
+
+
+def name_and_slots(prefetch: int) -> tuple[str, int]:
+    """Returns those of the worker. Another consumer has a slot for each message that it prefetches."""
+    return _workers.get(os.getpid()) or (default_instance(), prefetch)
