@@ -150,6 +150,24 @@ fn the_worker_waits_for_the_application() {
     server.stop();
 }
 
+/// Goal: a request that a stopping application has not read is repeated, but only once in an attempt.
+#[test]
+fn an_unread_request_is_repeated_once() {
+    let (server, (listener, url)) = (MemoryServer::start(&[]), listen());
+    let worker = worker(&server, &url, &[]);
+    let reset = || listener.accept().unwrap().0.peek(&mut [0]).unwrap();
+    let id = server.create("work", "1", &["--max-attempts", "1"]);
+    reset();
+    Posted::accept(&listener).answer("200 OK", "{}");
+    in_state(&server, &id, "COMPLETED");
+    let id = server.create("work", "2", &["--max-attempts", "1"]);
+    reset();
+    reset();
+    in_state(&server, &id, "DEAD");
+    assert_eq!(worker.stop(Signal::SIGTERM).status, Some(0));
+    server.stop();
+}
+
 /// Goal: the wait for an application that is away ends before the time limit of the attempt, which would use it up.
 #[test]
 fn a_task_with_a_time_limit_is_returned_in_time() {

@@ -1,5 +1,7 @@
 //! The web application to which a worker posts each task: signs the request, and maps the response to an outcome.
 
+use std::error::Error;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -73,6 +75,7 @@ impl Application {
     async fn post(&self, task: &Task, body: &Bytes) -> Result<Response, Failure> {
         // The first lease is not longer than the time limit of the attempt, which the wait must not reach.
         let until = Instant::now() + UNREACHABLE.min(Duration::from_millis(task.lease_ms / 3));
+        let mut was_reset = false;
         loop {
             match self.request(task, body).send().await {
                 Err(error) if error.is_connect() => {
@@ -84,6 +87,11 @@ impl Application {
                     if Instant::now() >= until {
                         return Err(Failure::release());
                     }
+                }
+                // A server that stops resets the connections that it has not read. A second reset has another cause.
+                Err(error) if !was_reset && is_reset(&error) => {
+                    was_reset = true;
+                    sleep_until(until.min(Instant::now() + CONNECT_RETRY_DELAY)).await;
                 }
                 sent => {
                     if self.is_unreachable.swap(false, Ordering::Relaxed) {
@@ -154,6 +162,13 @@ async fn outcome(mut response: Response, job: &Job) -> Result<Box<RawValue>, Fai
         (None, end) => format!("{kind}: {} [the stack has more]", &text[..end]),
     };
     Err(Failure::retry(message).with_type(&kind).with_stack(text))
+}
+
+/// Returns whether the application has closed the connection without reading the whole request.
+fn is_reset(error: &reqwest::Error) -> bool {
+    std::iter::successors(error.source(), |&cause| cause.source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| matches!(cause.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe))
 }
 
 /// The failure of a request that the application may have received.
