@@ -91,6 +91,17 @@ pub(super) const SDKS: &[Sdk] = &[
                     maven -Dmaven.compiler.showWarnings=true -Dmaven.compiler.failOnWarning=true test"
                 ),
             ),
+            // The same application and the same jar of the starter on Spring Boot 3.5, which has Jackson 2.
+            (
+                "boot3",
+                with_maven!(
+                    "mkdir boot3; cp -r \"$SDK\"/examples/spring-boot/{pom.xml,src} boot3; cd boot3
+                    sed -i '/<parent>/,/<version>/s/<version>[^<]*/<version>3.5.7/; s/-webmvc/-web/' pom.xml
+                    sed -i 's/tools.jackson.databind.json/com.fasterxml.jackson.databind/; s/JsonMapper/ObjectMapper/
+                        s/asString/asText/' src/test/java/shop/ShopTest.java
+                    maven test"
+                ),
+            ),
         ],
         producer: "java -cp codeq.jar:classes Producer",
         worker: "java -cp codeq.jar:classes MailWorker",

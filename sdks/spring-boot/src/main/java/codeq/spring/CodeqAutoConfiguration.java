@@ -7,16 +7,19 @@ import codeq.Worker;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.micrometer.core.instrument.Gauge;
 import io.micrometer.core.instrument.binder.MeterBinder;
+import java.util.Optional;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingClass;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
-import org.springframework.boot.context.properties.PropertyMapper;
 import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
+import org.springframework.boot.health.contributor.Health;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
@@ -28,6 +31,7 @@ import tools.jackson.databind.json.JsonMapper;
 
 /** Defines the beans of the starter. A {@link Codeq} or {@link Json} bean of the application replaces the one here. */
 @AutoConfiguration(afterName = {
+    "org.springframework.boot.autoconfigure.jackson.JacksonAutoConfiguration",
     "org.springframework.boot.jackson.autoconfigure.JacksonAutoConfiguration",
     "org.springframework.boot.jackson2.autoconfigure.Jackson2AutoConfiguration"})
 @EnableConfigurationProperties(CodeqProperties.class)
@@ -81,11 +85,10 @@ public final class CodeqAutoConfiguration {
     private static Codeq.Builder builder(
             CodeqProperties properties, ObjectProvider<Json> json, ObjectProvider<CodeqCustomizer> customizers) {
         var builder = Codeq.builder();
-        var given = PropertyMapper.get();
-        given.from(properties.endpoints()).to(urls -> builder.endpoints(urls.toArray(String[]::new)));
-        given.from(properties.tokenFile()).to(builder::tokenFile);
-        given.from(properties.token()).when(StringUtils::hasText).to(builder::token);
-        given.from(properties.retryFor()).to(builder::retryFor);
+        Optional.ofNullable(properties.endpoints()).ifPresent(urls -> builder.endpoints(urls.toArray(String[]::new)));
+        Optional.ofNullable(properties.tokenFile()).ifPresent(builder::tokenFile);
+        Optional.ofNullable(properties.token()).filter(StringUtils::hasText).ifPresent(builder::token);
+        Optional.ofNullable(properties.retryFor()).ifPresent(builder::retryFor);
         json.ifAvailable(builder::json);
         customizers.orderedStream().forEach(customizer -> customizer.client(builder));
         return builder;
@@ -148,12 +151,29 @@ public final class CodeqAutoConfiguration {
 
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(HealthIndicator.class)
-    static class Health {
+    static class Health4 {
         @Bean
         @ConditionalOnEnabledHealthIndicator("codeq")
         @ConditionalOnMissingBean(name = "codeqHealthIndicator")
         HealthIndicator codeqHealthIndicator(Codeq codeq, CodeqProperties properties, CodeqWorker worker, ScheduleSetter schedules) {
-            return new CodeqHealthIndicator(codeq, properties.healthTimeout(), worker, schedules);
+            var check = new HealthCheck(codeq, properties.healthTimeout(), worker, schedules);
+            return () -> check.run((status, details) -> Health.status(status).withDetails(details).build());
+        }
+    }
+
+    /** Spring Boot 3 has the same types in other packages. */
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(org.springframework.boot.actuate.health.HealthIndicator.class)
+    @ConditionalOnMissingClass("org.springframework.boot.health.contributor.HealthIndicator")
+    static class Health3 {
+        @Bean
+        @ConditionalOnExpression("${management.health.codeq.enabled:${management.health.defaults.enabled:true}}")
+        @ConditionalOnMissingBean(name = "codeqHealthIndicator")
+        org.springframework.boot.actuate.health.HealthIndicator codeqHealthIndicator(
+                Codeq codeq, CodeqProperties properties, CodeqWorker worker, ScheduleSetter schedules) {
+            var check = new HealthCheck(codeq, properties.healthTimeout(), worker, schedules);
+            return () -> check.run((status, details) ->
+                    org.springframework.boot.actuate.health.Health.status(status).withDetails(details).build());
         }
     }
 

@@ -7,7 +7,6 @@ import java.util.List;
 import java.util.Optional;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
-import org.springframework.boot.context.properties.PropertyMapper;
 import org.springframework.context.SmartLifecycle;
 
 /**
@@ -49,12 +48,11 @@ public final class CodeqWorker implements SmartLifecycle {
         }
         var builder = codeq.worker();
         queues.forEach(queue -> declarations.handlers().get(queue).addTo(builder));
-        var given = PropertyMapper.get();
-        given.from(properties.slots()).to(builder::slots);
-        given.from(properties.lease()).to(builder::lease);
-        given.from(properties.grace()).to(builder::grace);
-        given.from(properties.maxOverdue()).to(builder::maxOverdue);
-        given.from(properties.instance()).to(builder::instance);
+        Optional.ofNullable(properties.slots()).ifPresent(builder::slots);
+        Optional.ofNullable(properties.lease()).ifPresent(builder::lease);
+        Optional.ofNullable(properties.grace()).ifPresent(builder::grace);
+        Optional.ofNullable(properties.maxOverdue()).ifPresent(builder::maxOverdue);
+        Optional.ofNullable(properties.instance()).ifPresent(builder::instance);
         customizers.forEach(customizer -> customizer.worker(builder));
         worker = builder.start();
         LOG.info("processing the tasks of " + String.join(", ", queues));

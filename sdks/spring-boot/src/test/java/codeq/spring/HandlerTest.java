@@ -132,7 +132,7 @@ class HandlerTest {
     @Test
     void worksWithLazyBeansAndWithoutOptionalLibraries() {
         var absent = new FilteredClassLoader("tools.jackson", "com.fasterxml", "io.micrometer.core",
-                "org.springframework.boot.health", "org.springframework.transaction");
+                "org.springframework.boot.health", "org.springframework.boot.actuate", "org.springframework.transaction");
         inMemory(Handlers.class).withClassLoader(absent)
                 .withInitializer(context -> context.addBeanFactoryPostProcessor(new LazyInitializationBeanFactoryPostProcessor()))
                 .run(context -> {
