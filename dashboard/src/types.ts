@@ -841,6 +841,15 @@ export interface components {
       /** @description The schedules, in any order. An empty list deletes all schedules of the owner. */
       schedules: components["schemas"]["DeclaredSchedule"][];
     };
+    /** @description A value, or members of a set, to delete. */
+    DeleteValues: {
+      /** @description The key of the value, or with `members`, of the set. */
+      key: string;
+      /** @description Later versions stay. */
+      maxVersion?: number | null;
+      /** @description The names of the members. */
+      members?: string[] | null;
+    };
     /** @description A task on which another one depends. */
     Dependency: {
       /** @description The child batch whose failure has started the callback task `died`. */
@@ -2158,6 +2167,21 @@ export interface components {
       /** @description `READY`, `DELAYED` or both. The default is both. */
       states?: ("READY" | "DELAYED")[] | null;
     };
+    /** @description A value to store. */
+    PutValue: {
+      /** @description Whether later writes leave it unchanged. It can still be deleted. */
+      final?: boolean | null;
+      /** @description The key of the value, or with `member`, of the set. */
+      key: string;
+      /** @description The name of a member of the set. */
+      member?: string | null;
+      /** @description The time until it expires, up to ten years. */
+      ttlSeconds: number;
+      /** @description Any JSON, up to `limits.maxPayloadBytes`. Default: null. */
+      value?: unknown;
+      /** @description What the member adds to the sum of the set, in 32 bits. Default: 0. */
+      weight?: number | null;
+    };
     /** @description The statistics of a queue. A queue that has never had a task is empty. */
     Queue: {
       /** @description The number of tasks that were cancelled so far. */
@@ -2426,6 +2450,22 @@ export interface components {
       term: number;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description A set to read. */
+    ReadMembers: {
+      /** @description `next` of the previous response. */
+      after?: number | null;
+      /** @description The key of the set. */
+      key: string;
+    };
+    /** @description Values to read. */
+    ReadValues: {
+      /** @description The keys. */
+      keys: string[];
+      /** @description Default: 0, which stands for no value. */
+      knownVersion?: number | null;
+      /** @description The longest wait while the first key has the version `knownVersion`. */
+      waitSeconds?: number | null;
     };
     /** @description The readiness of a node. */
     Readiness: {
@@ -2900,6 +2940,26 @@ export interface components {
       own: components["schemas"]["StorageQuota"];
       /** @description The same figures for each shard. A shard refuses tasks when it has reached its part of the quota. */
       shards: components["schemas"]["ShardStorage"][];
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description A value or a member. */
+    StoredValue: {
+      /** @description The name of the member. */
+      member?: string;
+      /** @description The JSON that was stored. */
+      value?: unknown;
+      /** @description It grows with each write. 0: the key has no value. */
+      version: number;
+      /** @description The weight of the member. */
+      weight?: number;
+    };
+    /** @description Values in the order of their keys, or members in the order of their versions. */
+    StoredValues: {
+      /** @description Present if the response is full: the index of the first key that it lacks, or `after` for further members. */
+      next?: number;
+      /** @description The values. */
+      values: components["schemas"]["StoredValue"][];
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
@@ -3596,6 +3656,15 @@ export interface components {
       /** @description The zone of the new leader. Instead of `to`. */
       zone?: string | null;
     };
+    /** @description The outcome of a write. */
+    ValueWritten: {
+      /** @description Whether the value or the member did not exist. */
+      created: boolean;
+      /** @description The sum of the set directly after the member has got its weight, so the same for a repeat. Expired members still count. */
+      sum: number;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description A vote. */
     Vote: {
       /** @description Whether the voter granted its vote to the winner. */
@@ -3785,6 +3854,7 @@ export type DeadGroup = components["schemas"]["DeadGroup"];
 export type DeadGroups = components["schemas"]["DeadGroups"];
 export type DeclaredSchedule = components["schemas"]["DeclaredSchedule"];
 export type DeclaredSchedules = components["schemas"]["DeclaredSchedules"];
+export type DeleteValues = components["schemas"]["DeleteValues"];
 export type Dependency = components["schemas"]["Dependency"];
 export type DependsOn = components["schemas"]["DependsOn"];
 export type Depths = components["schemas"]["Depths"];
@@ -3858,6 +3928,7 @@ export type Permissions = components["schemas"]["Permissions"];
 export type Problem = components["schemas"]["Problem"];
 export type PurgeDead = components["schemas"]["PurgeDead"];
 export type PurgeQueue = components["schemas"]["PurgeQueue"];
+export type PutValue = components["schemas"]["PutValue"];
 export type Queue = components["schemas"]["Queue"];
 export type QueueActor = components["schemas"]["QueueActor"];
 export type QueueEvent = components["schemas"]["QueueEvent"];
@@ -3872,6 +3943,8 @@ export type RaftGroup = components["schemas"]["RaftGroup"];
 export type RaftPeer = components["schemas"]["RaftPeer"];
 export type RaftQuorum = components["schemas"]["RaftQuorum"];
 export type RaftStatus = components["schemas"]["RaftStatus"];
+export type ReadMembers = components["schemas"]["ReadMembers"];
+export type ReadValues = components["schemas"]["ReadValues"];
 export type Readiness = components["schemas"]["Readiness"];
 export type ReadinessCheck = components["schemas"]["ReadinessCheck"];
 export type ReadyAge = components["schemas"]["ReadyAge"];
@@ -3910,6 +3983,8 @@ export type StatusOfAll = components["schemas"]["StatusOfAll"];
 export type StepDownRequest = components["schemas"]["StepDownRequest"];
 export type StorageQuota = components["schemas"]["StorageQuota"];
 export type StorageUsage = components["schemas"]["StorageUsage"];
+export type StoredValue = components["schemas"]["StoredValue"];
+export type StoredValues = components["schemas"]["StoredValues"];
 export type StreamBye = components["schemas"]["StreamBye"];
 export type StreamColumns = components["schemas"]["StreamColumns"];
 export type StreamHello = components["schemas"]["StreamHello"];
@@ -3944,6 +4019,7 @@ export type TopicPage = components["schemas"]["TopicPage"];
 export type TopicPolicy = components["schemas"]["TopicPolicy"];
 export type TopicRetention = components["schemas"]["TopicRetention"];
 export type TransferRequest = components["schemas"]["TransferRequest"];
+export type ValueWritten = components["schemas"]["ValueWritten"];
 export type Vote = components["schemas"]["Vote"];
 export type Waiting = components["schemas"]["Waiting"];
 export type Warning = components["schemas"]["Warning"];

@@ -31,6 +31,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         features::batches::routes(),
         features::schedules::routes(),
         features::subscriptions::routes(),
+        features::values::routes(),
         tasks::groups::routes(),
         queues::list::routes(),
         compat::codeq::routes(),

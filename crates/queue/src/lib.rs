@@ -179,6 +179,14 @@ pub mod batches {
     pub use crate::types::batches::*;
 }
 
+/// Values that a tenant stores under keys until they expire.
+pub mod values {
+    pub use crate::features::values::mend::mend;
+    pub use crate::format::tables::VALUE_CONTENTS;
+    pub use crate::format::values::read_content;
+    pub use crate::types::values::*;
+}
+
 /// Operations that one shard sends to another.
 pub mod outbox {
     pub use crate::types::outbox::*;

@@ -50,6 +50,8 @@ pub struct QueueMachine {
     own_policy: Option<Policy>,
     /// The number of shards of the cluster. Apply does not use it.
     shard_count: u16,
+    /// Tasks and values share one fetch.
+    is_fetching: bool,
 }
 
 impl QueueMachine {
@@ -91,6 +93,7 @@ impl QueueMachine {
     /// replica applies no entry until a save has begun.
     pub fn limit_saves(&mut self, save_max: Footprint) {
         self.store.limit_saves(save_max);
+        self.features.values.save_max = Some(save_max);
     }
 
     /// Sets the settings that this node gives the shard when it becomes leader.
@@ -160,7 +163,7 @@ impl QueueMachine {
     /// Passes an operation to its rule or to its feature.
     fn apply_op(&mut self, op: &Op<'_>) -> Result<Outcome, Rejection> {
         let store = &mut self.store;
-        let Features { bulk, subscriptions, schedules, owners, held, observers } = &mut self.features;
+        let Features { bulk, subscriptions, schedules, owners, held, values, observers } = &mut self.features;
         match op {
             Op::Create(op) => create::create(store, op, observers),
             Op::Claim(op) => Ok(claim::outcome(store, op, observers)),
@@ -253,6 +256,8 @@ impl QueueMachine {
                 outcome
             }
             Op::Callback(op) => observers.callbacks.apply(op, &mut TaskRecords::new(store)),
+            Op::PutValue(op) => values.put(op, &mut store.context()),
+            Op::DeleteValues(op) => Ok(values.delete(op, &mut store.context())),
             Op::Subscription(op) => subscriptions.apply(op, &mut store.context()),
             Op::Schedule(op) => schedules.apply(op, &mut TaskControl::new(store, observers)),
             Op::Declare(op) => owners.declare(op, store.entry().term, store.clocks().lease),
@@ -313,7 +318,14 @@ impl StateMachine for QueueMachine {
         let mut features = Features::default();
         features.restore(rows, store.ids())?;
         features.held.yield_to(features.bulk.awaited());
-        Ok(QueueMachine { store, features, node_limits: NodeLimits::default(), own_policy: None, shard_count: 1 })
+        Ok(QueueMachine {
+            store,
+            features,
+            node_limits: NodeLimits::default(),
+            own_policy: None,
+            shard_count: 1,
+            is_fetching: false,
+        })
     }
 
     fn renew(
@@ -346,25 +358,42 @@ impl StateMachine for QueueMachine {
     }
 
     fn prepare_entry<'a>(&mut self, entry: &EntryInfo, operations: impl Iterator<Item = &'a [u8]>) -> bool {
-        let reach = self.references().map(|references| references.of_entry(operations));
-        reach.is_none_or(|reach| self.store.prepare_entry(entry.stamps, &reach))
+        let operations: Vec<_> = operations.collect();
+        let reach = self.references().map(|references| references.of_entry(operations.iter().copied()));
+        let has_tasks = reach.is_none_or(|reach| self.store.prepare_entry(entry.stamps, &reach));
+        self.features.values.prepare_entry(self.store.clocks().lease.max(entry.stamps.lease), &operations, has_tasks)
     }
 
     fn prepare_query(&mut self, query: &Query) -> bool {
+        if let Query::Values(of) = query {
+            return self.features.values.prepare_query(of);
+        }
         let reach = self.references().map(|references| references.of_query(query));
         reach.is_none_or(|reach| self.store.prepare_query(&reach))
     }
 
     fn page(&mut self) -> Option<Fetch<Self>> {
-        let request = self.store.page()?;
+        if !self.wants_to_page() {
+            return None;
+        }
+        let (tasks, values) = (self.store.page(), self.features.values.heads.next_fetch());
+        self.is_fetching = tasks.is_some() || values.is_some();
+        if !self.is_fetching {
+            return None;
+        }
         Some(Box::new(move |rows| {
-            let found = request.read(rows);
-            Box::new(move |machine: &mut QueueMachine| machine.store.load(found))
+            let tasks = tasks.map(|request| request.read(rows));
+            let values = values.map(|request| request.read(rows)).unwrap_or_default();
+            Box::new(move |machine: &mut QueueMachine| {
+                machine.is_fetching = false;
+                let tasks = tasks.map_or(Ok(()), |found| machine.store.load(found));
+                tasks.and(machine.features.values.heads.load(values))
+            })
         }))
     }
 
     fn wants_to_page(&self) -> bool {
-        self.store.wants_to_page()
+        !self.is_fetching && (self.store.wants_to_page() || self.features.values.heads.wants_to_page())
     }
 
     fn begin_entry(&mut self, entry: &EntryInfo, effects: &mut Effects<Self>) {
@@ -488,11 +517,14 @@ impl StateMachine for QueueMachine {
 
     fn wants_save(&self) -> bool {
         let Features { held, observers, .. } = &self.features;
-        self.store.is_worth_saving() || observers.batches.is_worth_saving() || held.is_worth_saving()
+        self.store.is_worth_saving()
+            || observers.batches.is_worth_saving()
+            || held.is_worth_saving()
+            || self.features.values.has_unsaved_share(2)
     }
 
     fn is_save_overdue(&self) -> bool {
-        self.store.is_save_overdue()
+        self.store.is_save_overdue() || self.features.values.has_unsaved_share(1)
     }
 
     fn freeze(&mut self) {

@@ -112,6 +112,8 @@ impl References<'_> {
             | Op::AllowPaging { .. }
             | Op::PostponeDeletion(_)
             | Op::ResetTime
+            | Op::PutValue(_)
+            | Op::DeleteValues(_)
             | Op::ForgetSessions { .. } => {}
         }
     }

@@ -166,6 +166,9 @@ impl Admission {
                 ("idempotency keys", "wait for their window, or run `codeq task cleanup --older-than 0s --keyed`")
             }
             Occupant::Sessions => ("producer sessions", "reuse clients; the server forgets idle sessions"),
+            Occupant::Values => {
+                ("results of Celery", "wait for their expiry, or forget() them; shorten result_expires")
+            }
             Occupant::Schedules => ("schedules", "remove some with `codeq schedule delete`"),
         };
         (total > used / EXPLAINING_PART)

@@ -1,7 +1,8 @@
 //! Checks of the values that several kinds of requests have.
 
-use api::json::Seconds;
+use api::json::{Int, Seconds};
 use api::v1::limits::PRIORITY_MAX;
+use api::v1::values::KEY_BYTES_MAX;
 use api::{ApiResult, Code, Problem};
 use base::{Millis, ScheduleTime};
 use config::settings::Limits;
@@ -127,6 +128,22 @@ pub fn list<'a, T>(field: &str, items: Option<&'a [T]>, most: usize) -> ApiResul
         items if items.len() > most => Err(batch_too_large(most)),
         items => Ok(items),
     }
+}
+
+/// Returns the problem for a field that breaks a `rule`, such as "must be positive".
+pub(crate) fn invalid_field(field: &str, rule: &str) -> Box<Problem> {
+    Box::new(Problem::new(Code::InvalidField, format!("{field} {rule}")).field(field))
+}
+
+/// Returns the key or the name in a required field.
+pub(crate) fn key<'a>(field: &str, text: Option<&'a str>) -> ApiResult<&'a str> {
+    let valid = text.filter(|text| (1..=KEY_BYTES_MAX).contains(&text.len()));
+    valid.ok_or_else(|| invalid_field(field, &format!("must have 1 to {KEY_BYTES_MAX} bytes")))
+}
+
+/// Returns the number in an optional field that cannot be negative.
+pub(crate) fn unsigned(field: &str, number: Option<Int>) -> ApiResult<Option<u64>> {
+    number.map(|Int(number)| number.try_into().map_err(|_| invalid_field(field, "must not be negative"))).transpose()
 }
 
 /// Refuses an unknown field. Only routes that codeQ does not have use this check; the others accept unknown fields.

@@ -105,6 +105,9 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::UpgradeInProgress, "the shard does not record callbacks yet; retry the request")
                 .retry_after(1000)
         }
+        Rejection::KeyCollision => {
+            Problem::new(Code::InvalidField, "the key has the same hash as another one; use another key").field("key")
+        }
         Rejection::NoSubscription => Problem::new(
             Code::SubscriptionNotFound,
             "this tenant has no subscription with this id; it may have expired",

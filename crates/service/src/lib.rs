@@ -22,11 +22,13 @@ pub mod report;
 pub mod schedules;
 pub mod subscriptions;
 pub mod tasks;
+pub mod values;
 
 // The way to the replicated state.
 pub mod epochs;
 pub mod find;
 mod holds;
+mod long_poll;
 pub mod lookup;
 pub mod multi_submit;
 pub mod operations;
@@ -90,6 +92,8 @@ pub struct Service {
     pub callbacks: callbacks::Callbacks,
     /// Reads and follows the live figures.
     pub overviews: overview::Overviews,
+    /// Stores and reads values with an expiry.
+    pub values: values::Values,
 }
 
 impl Service {
@@ -109,6 +113,7 @@ impl Service {
             subscriptions: subscriptions::Subscriptions::new(parts, shards),
             callbacks: callbacks::Callbacks::new(parts, shards),
             overviews: overview::Overviews::new(parts, shards),
+            values: values::Values::new(parts, shards),
         }
     }
 }

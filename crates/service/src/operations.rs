@@ -15,6 +15,7 @@ use queue::outcome::{Created, Grant};
 use queue::queue_policy::{PolicyView, Quota, TenantLimits};
 use queue::schedules::{Declare, ScheduleOp, SetOwned};
 use queue::subscriptions::SubscriptionOp;
+use queue::values::{DeleteValues, PutValue, Stored};
 use queue::version::Version;
 use queue::webhooks::CallbackOp;
 use queue::{Op, Outcome, Rejection, TaskId, TaskKey, TaskView, codec};
@@ -391,6 +392,19 @@ pub fn set_owned(owned: SetOwned<'_>) -> Proposal<'_, ()> {
 /// Forgets producer sessions that have created no task after the entry `idle_since`, until `keep` sessions are left.
 pub fn forget_sessions(idle_since: Index, keep: u64) -> Proposal<'static, ()> {
     Proposal::new(Op::ForgetSessions { idle_since, keep }, done)
+}
+
+/// Stores a value, or a member of a set.
+pub fn put_value(put: PutValue<'_>) -> Proposal<'_, Stored> {
+    Proposal::new(Op::PutValue(put), |outcome| match outcome {
+        Outcome::Stored(stored) => Some(stored),
+        _ => None,
+    })
+}
+
+/// Deletes a value, or members of a set.
+pub fn delete_values(delete: DeleteValues<'_>) -> Proposal<'_, ()> {
+    Proposal::new(Op::DeleteValues(delete), done)
 }
 
 /// Creates a batch, or adds to it. Only a request with [`AddTasks::recognition`] has an outcome.

@@ -15,6 +15,7 @@ use queue::outcome::{Holding, Offer, OwnedCredential, QueueStats, QueuesOf};
 use queue::queue_policy::{QuotaView, TenantLimits};
 use queue::schedules::{DuePlace, SchedulePage, SchedulesOf};
 use queue::subscriptions::Subscription;
+use queue::values::{ValuePage, ValuesOf};
 use queue::webhooks::{CallbackPage, CallbacksOf};
 use queue::{Answer, Op, Policy, Query, Rejection, TaskId, TaskView, codec};
 
@@ -356,6 +357,14 @@ pub fn storage(tenant: Arc<str>) -> Question<Storage> {
 pub fn policy() -> Question<Policy> {
     Question::new(Query::Policy, |answer| match answer {
         Answer::Policy(policy) => Some(policy),
+        _ => None,
+    })
+}
+
+/// Finds values.
+pub fn values(of: ValuesOf) -> Question<ValuePage> {
+    Question::new(Query::Values(of), |answer| match answer {
+        Answer::Values(page) => Some(page),
         _ => None,
     })
 }

@@ -128,7 +128,7 @@ pub(crate) fn checkpoint_samples() -> Vec<Vec<u8>> {
     let mut machine = QueueMachine::restore(SHARD, &mut rows).expect("no rows are the initial state");
     let mut samples = Vec::new();
     for (place, operation) in crate::replicated::operation_samples().iter().enumerate() {
-        crate::replicated::apply(&mut machine, Index(place as u64 + 2), &[operation]);
+        crate::replicated::apply(&mut machine, &rows, Index(place as u64 + 2), &[operation]);
         machine.freeze();
         let mut changes = Changes::default();
         while !machine.collect(usize::MAX, &mut changes) {}

@@ -3,6 +3,7 @@
 use base::codec::{Reader, Write};
 use base::log::Entry;
 use base::machine::{Effects, EntryInfo, StateMachine};
+use base::rowstore::{RowStore, StoreLook};
 use base::{Incarnation, Index, LeaseTime, Mono, ScheduleTime, ShardId, Stamps, Term};
 use bytes::Bytes;
 use consensus::codec::OPERATIONS;
@@ -23,11 +24,16 @@ pub(crate) fn operation_samples() -> Vec<Vec<u8>> {
 }
 
 /// Applies operations in a separate entry.
-pub(crate) fn apply(machine: &mut QueueMachine, index: Index, operations: &[&[u8]]) {
+pub(crate) fn apply(machine: &mut QueueMachine, store: &RowStore, index: Index, operations: &[&[u8]]) {
     let stamps =
         Stamps { lease: LeaseTime(index.0 * 1_000), schedule: ScheduleTime(1_767_225_600_000 + index.0 * 1_000) };
     let mut effects = Effects::default();
-    machine.begin_entry(&EntryInfo { term: Term(1), index, stamps, seed: [index.0 as u8; 16] }, &mut effects);
+    let entry = EntryInfo { term: Term(1), index, stamps, seed: [index.0 as u8; 16] };
+    while !machine.prepare_entry(&entry, operations.iter().copied()) {
+        let fetch = machine.page().expect("an entry waits for a fetch");
+        fetch(&mut StoreLook { store, schema: queue::schema() })(machine).expect("the rows are intact");
+    }
+    machine.begin_entry(&entry, &mut effects);
     for operation in operations {
         // An unknown operation stops a replica. Here it ends the entry.
         if machine.apply(operation, &mut effects).is_err() {

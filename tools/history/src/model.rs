@@ -152,7 +152,7 @@ impl Model {
                 self.is_conserving = *begins;
                 Ok(Answer::Done)
             }
-            Call::SetStorageQuota | Call::Declare => Ok(Answer::Done),
+            Call::SetStorageQuota | Call::Declare | Call::BesideTasks => Ok(Answer::Done),
             Call::AllowPaging => {
                 // Source: docs/internals/entries.md, operation 60.
                 self.due_per_entry = self.due_per_entry.min(512);

@@ -249,6 +249,7 @@ fn is_the_servers(call: &[u8]) -> bool {
             | Call::AllowPaging
             | Call::SpreadIfNew { .. }
             | Call::Declare
+            | Call::BesideTasks
             | Call::ForgetSessions { .. }
             | Call::BulkStep(_)
             | Call::Callback(_)

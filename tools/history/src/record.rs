@@ -384,6 +384,8 @@ pub enum Call {
     Mirror(Box<Mirror>),
     /// Decide which list of schedules an owner may set. It changes no schedule, and there is no `op` line.
     Declare,
+    /// An operation on values or channels. It changes no task, and there is no `op` line.
+    BesideTasks,
     /// Remove the producer sessions that have been idle longest. There is no `op` line.
     ForgetSessions {
         /// Sessions that have created a task after this entry stay.

@@ -134,6 +134,7 @@ fn task_of(call: &Call) -> Option<Task> {
         | Call::SpreadIfNew { .. }
         | Call::Mirror(_)
         | Call::Declare
+        | Call::BesideTasks
         | Call::ForgetSessions { .. }
         | Call::Stats { .. }
         | Call::Pause { .. }

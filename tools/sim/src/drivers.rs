@@ -40,6 +40,7 @@ pub(crate) const DUTIES: &[Duty] = &[
         interval: 100_000,
         perform: World::run_outbox,
     },
+    Duty { is_enabled: |options| options.values > 0, interval: 100_000, perform: World::run_values },
 ];
 
 /// Delay after a failed try of a callback, and the last try.

@@ -48,4 +48,5 @@ mod start;
 mod threads;
 mod turns;
 mod upgrade;
+mod values;
 mod world;

@@ -151,6 +151,7 @@ fn options(seed: u64, arguments: &Arguments) -> Options {
             options.paging *= u64::from(words.contains("paging"));
             options.threads *= u64::from(words.contains("threads"));
             options.spread *= u64::from(words.contains("spread"));
+            options.values *= u64::from(words.contains("values"));
         }
         arguments.sets.iter().try_for_each(|set| options.set(set))?;
         Ok(options)

@@ -11,6 +11,9 @@ use replica::ShardThreads;
 
 use crate::random::{between, log_uniform};
 
+/// The first seed whose run can have values.
+const VALUES_SEED_MIN: u64 = 10_000;
+
 /// Defines [`Options`] from a table. A row has the name, the value in a calm run, the value that a seed draws, and the
 /// class of faults that the option belongs to, if any. A drawn value can use the generator, the variables of the block
 /// `before`, and the options above it.
@@ -197,6 +200,8 @@ options! {
     threads: calm 1, drawn 1;
     /// 1: after the upgrade, queues are spread over the shards. It also has a generator of its own.
     spread: calm 0, drawn 0;
+    /// 1: after the upgrade, leaders write values. It also has a generator of its own.
+    values: calm 0, drawn 0;
     /// Probability that a fetch finds its checkpoint damaged.
     bad_rows: calm 0, drawn 2_000, class "bit-flips";
 }
@@ -287,6 +292,8 @@ impl Options {
         options.paging = u64::from(!SplitMix::new(mix_all(&[seed, 6])).one_in(8));
         options.threads = 1 + SplitMix::new(mix_all(&[seed, 20])).below(4);
         options.spread = u64::from(!SplitMix::new(mix_all(&[seed, 19])).one_in(4));
+        // Lower seeds keep their runs, because CI and the recorded seeds rely on what they reach.
+        options.values = u64::from(seed >= VALUES_SEED_MIN && SplitMix::new(mix_all(&[seed, 70])).one_in(2));
         Ok(options)
     }
 

@@ -5,7 +5,7 @@
 use base::machine::StateMachine;
 use base::rng::mix_all;
 use base::{Index, ShardId};
-use queue::admission::ShardUsage;
+use queue::admission::{Occupant, ShardUsage};
 use queue::schedules::Declare;
 use queue::{Answer, Op, Query, QueueMachine, codec};
 
@@ -39,7 +39,7 @@ fn declaration(list: u8) -> Op<'static> {
     Op::Declare(Declare { tenant: "t0", owner: "o0", list: [list; 16] })
 }
 
-/// A hash of the list in effect, and of the shard's numbers of live tasks, sessions and batches.
+/// A hash of the list in effect, and of the shard's numbers of live tasks, sessions, batches and bytes of values.
 pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
     let is_in_effect = |list: &u8| {
         let mut bytes = Vec::new();
@@ -48,6 +48,7 @@ pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
     };
     let mut parts = vec![u64::from((0..LISTS).find(is_in_effect).unwrap_or(LISTS))];
     parts.extend([usage.live_tasks, usage.sessions.count, usage.sessions.forgotten.unwrap_or(0)]);
+    parts.extend(usage.occupants.iter().filter(|(kind, _)| *kind == Occupant::Values).map(|(_, size)| size.disk));
     if let (Answer::BatchDuties(duties), _) = machine.query(&Query::BatchDuties) {
         parts.extend([u64::from(duties.is_current), duties.resident as u64, duties.not_ended as u64]);
     }

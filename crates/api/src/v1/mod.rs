@@ -20,6 +20,7 @@ mod requests;
 pub mod resources;
 pub mod task;
 mod topic;
+pub mod values;
 
 pub use batch_requests::{
     AddTasksBody, BatchBody, BatchTask, CallbacksBody, ChildBody, ChildrenBody, DependencyBody, DependsOn, IfFailed,

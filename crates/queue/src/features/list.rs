@@ -14,6 +14,7 @@ use crate::features::outbox::Outbox;
 use crate::features::owners::Owners;
 use crate::features::schedules::Schedules;
 use crate::features::subscriptions::Subscriptions;
+use crate::features::values::store::Values;
 use crate::format::shard_row::ShardRow;
 use crate::state::ids::TaskIds;
 use crate::task::context::{Context, TaskObserver};
@@ -35,6 +36,7 @@ pub(crate) struct Features {
     pub(crate) schedules: Schedules,
     pub(crate) owners: Owners,
     pub(crate) held: HeldTasks,
+    pub(crate) values: Values,
     pub(crate) observers: Observers,
 }
 
@@ -51,9 +53,10 @@ pub(crate) struct Observers {
 /// dynamic dispatch. The pattern names every field, so a new feature does not compile until it is listed here.
 macro_rules! for_each_feature {
     ($features:expr, |$feature:ident| $body:expr) => {
-        let Features { bulk, subscriptions, schedules, owners, held, observers } = $features;
+        let Features { bulk, subscriptions, schedules, owners, held, values, observers } = $features;
         let Observers { callbacks, batches, outbox } = observers;
         for_each_feature!([bulk, callbacks, subscriptions, schedules, batches, outbox, owners, held] $feature $body);
+        for_each_feature!([values] $feature $body);
     };
     ([$($each:ident),*] $feature:ident $body:expr) => {
         $(let $feature = $each; $body;)*

@@ -7,7 +7,7 @@
 //! | feature | receives |
 //! |---|---|
 //! | `owners` | the term and the lease clock |
-//! | `subscriptions`, `outbox` | the `Context` of the entry |
+//! | `subscriptions`, `outbox`, `values` | the `Context` of the entry |
 //! | `batches` | the `Context` and the outbox |
 //! | `held` | [`access::QueueRoom`], to see which queues can take a task |
 //! | `callbacks` | [`access::TaskRecords`], to add to the history of an ended task |
@@ -24,3 +24,4 @@ pub(crate) mod outbox;
 pub(crate) mod owners;
 pub(crate) mod schedules;
 pub(crate) mod subscriptions;
+pub(crate) mod values;

@@ -22,6 +22,7 @@ use crate::types::queue_policy::{Quota, Rate, TenantLimits};
 use crate::types::schedules::ScheduleOp;
 use crate::types::spread::Mirror;
 use crate::types::subscriptions::SubscriptionOp;
+use crate::types::values::{DeleteValues, PutValue};
 
 // The kinds 1 and 19 are creations. The kinds 4 to 7, 32, 33, 35 and 36 end an attempt.
 const CLAIM: u8 = 2;
@@ -70,6 +71,8 @@ const BULK_STEP_WITH_NOTES: u8 = 59;
 const ALLOW_PAGING: u8 = 60;
 const SPREAD_IF_NEW: u8 = 61;
 const MIRROR: u8 = 62;
+const PUT_VALUE: u8 = 70;
+const DELETE_VALUES: u8 = 71;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -262,6 +265,14 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(MIRROR);
             mirror.encode(bytes);
         }
+        Op::PutValue(put) => {
+            bytes.put_u8(PUT_VALUE);
+            put.encode(bytes);
+        }
+        Op::DeleteValues(delete) => {
+            bytes.put_u8(DELETE_VALUES);
+            delete.encode(bytes);
+        }
         Op::Conserve(begins) => bytes.extend([CONSERVE, u8::from(*begins)]),
         Op::SetStorageQuota { tenant, bytes: most } => {
             bytes.put_u8(SET_STORAGE_QUOTA);
@@ -382,6 +393,8 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         ALLOW_PAGING => Op::AllowPaging { head: r.narrow()? },
         SPREAD_IF_NEW => Op::SpreadIfNew { tenant: r.text()?, command: r.text()?, shards: r.narrow()? },
         MIRROR => Op::Mirror(Mirror::decode(r)?),
+        PUT_VALUE => Op::PutValue(PutValue::decode(r)?),
+        DELETE_VALUES => Op::DeleteValues(DeleteValues::decode(r)?),
         CONSERVE => Op::Conserve(*[false, true].get(usize::from(r.u8()?)).ok_or(Malformed)?),
         SET_STORAGE_QUOTA => Op::SetStorageQuota { tenant: r.text()?, bytes: r.option()? },
         RESET_TIME => Op::ResetTime,
@@ -412,6 +425,11 @@ pub(crate) fn decode_schedule_op(bytes: &[u8]) -> Option<ScheduleOp<'_>> {
 pub(crate) fn decode_step_with_notes(bytes: &[u8]) -> Option<BulkStep<'_>> {
     let Op::BulkStep(step) = decode_kinds(bytes, &[BULK_STEP_WITH_NOTES])? else { return None };
     Some(step)
+}
+
+/// Like [`decode_claim`], for an operation on values.
+pub(crate) fn decode_value_op(bytes: &[u8]) -> Option<Op<'_>> {
+    decode_kinds(bytes, &[PUT_VALUE, DELETE_VALUES])
 }
 
 fn decode_kinds<'a>(bytes: &'a [u8], kinds: &[u8]) -> Option<Op<'a>> {

@@ -29,4 +29,5 @@ pub(crate) mod shard_row;
 pub(crate) mod spread;
 pub(crate) mod subscriptions;
 pub(crate) mod tables;
+pub(crate) mod values;
 pub mod version;

@@ -18,6 +18,7 @@ use crate::types::queue_policy::{PolicyView, QueuePolicy};
 use crate::types::rejection::Rejection;
 use crate::types::task::{Payload, TaskView};
 use crate::types::task_state::State;
+use crate::types::values::Stored;
 
 const CREATED: u8 = 1;
 const REPLAYED: u8 = 2;
@@ -38,6 +39,7 @@ const EDITED: u8 = 15;
 const CREATED_WITH_PRIORITY: u8 = 16;
 const POLICY_SET: u8 = 17;
 const ADDED: u8 = 18;
+const STORED: u8 = 20;
 const NOT_LIVE: u8 = 1;
 const NOT_LEASED: u8 = 2;
 const NOT_OWNER: u8 = 3;
@@ -81,6 +83,7 @@ const STORAGE_QUOTA: u8 = 63;
 const WRONG_SHARD: u8 = 64;
 const IS_SPREAD: u8 = 65;
 const TOO_MANY_SPREAD: u8 = 66;
+const KEY_COLLISION: u8 = 70;
 
 /// Appends the encoded `outcome` to `bytes`.
 pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
@@ -152,6 +155,10 @@ pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
             }
             bytes.put_u8(u8::from(*created));
         }
+        Outcome::Stored(Stored { is_new, sum }) => {
+            bytes.extend([STORED, u8::from(*is_new)]);
+            bytes.put_signed(*sum);
+        }
         Outcome::Configured => bytes.put_u8(CONFIGURED),
         Outcome::Added(addition) => {
             bytes.put_u8(ADDED);
@@ -207,6 +214,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Outcome, Malformed> {
         REDRIVEN => Outcome::Redriven(Box::new(tasks.read(r)?)),
         EDITED => Outcome::Edited(Box::new(tasks.read(r)?)),
         DONE => Outcome::Done,
+        STORED => Outcome::Stored(Stored { is_new: flag(r)?, sum: r.signed()? }),
         CONFIGURED => Outcome::Configured,
         ADDED => Outcome::Added(Addition::decode(r)?),
         REJECTED => Outcome::Rejected(rejection(r)?),
@@ -288,6 +296,7 @@ fn put_rejection(rejection: &Rejection, bytes: &mut Vec<u8>) {
         Rejection::SequenceSettled => bytes.put_u8(SEQUENCE_SETTLED),
         Rejection::TooManySessions => bytes.put_u8(TOO_MANY_SESSIONS),
         Rejection::TooManyUnsettled => bytes.put_u8(TOO_MANY_UNSETTLED),
+        Rejection::KeyCollision => bytes.put_u8(KEY_COLLISION),
         Rejection::WrongShard => bytes.put_u8(WRONG_SHARD),
         Rejection::IsSpread => bytes.put_u8(IS_SPREAD),
         Rejection::TooManySpread => bytes.put_u8(TOO_MANY_SPREAD),
@@ -336,6 +345,7 @@ fn rejection(r: &mut Reader<'_>) -> Result<Rejection, Malformed> {
         SEQUENCE_SETTLED => Rejection::SequenceSettled,
         TOO_MANY_SESSIONS => Rejection::TooManySessions,
         TOO_MANY_UNSETTLED => Rejection::TooManyUnsettled,
+        KEY_COLLISION => Rejection::KeyCollision,
         WRONG_SHARD => Rejection::WrongShard,
         IS_SPREAD => Rejection::IsSpread,
         TOO_MANY_SPREAD => Rejection::TooManySpread,

@@ -35,6 +35,9 @@ pub(crate) struct ShardRow {
     pub(crate) forgotten_sessions: Option<u64>,
     /// See [`crate::Op::AllowPaging`].
     pub(crate) paging_head: Option<u32>,
+    /// The last version of a value, and a time before which none expires.
+    pub(crate) value_version: u64,
+    pub(crate) value_expiry: Option<LeaseTime>,
 }
 
 impl ShardRow {
@@ -58,6 +61,8 @@ impl ShardRow {
             row.added_number(self.is_conserving.then_some(1));
             row.added_number(self.forgotten_sessions);
             row.added_number(self.paging_head.map(u64::from));
+            row.added_number(Some(self.value_version).filter(|version| *version > 0));
+            row.added_number(self.value_expiry.map(|time| time.0));
         });
     }
 
@@ -84,6 +89,8 @@ impl ShardRow {
                 is_conserving: r.added_number()?.is_some(),
                 forgotten_sessions: r.added_number()?,
                 paging_head: r.added_number()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
+                value_version: r.added_number()?.unwrap_or(0),
+                value_expiry: r.added_number()?.map(LeaseTime),
             })
         })
     }

@@ -42,6 +42,10 @@ pub(crate) const USAGE: TableId = 27;
 pub(crate) const SCHEDULE_OWNERS: TableId = 28;
 pub(crate) const HELD_TASKS: TableId = 29;
 pub(crate) const SPREAD_QUEUES: TableId = 30;
+pub(crate) const VALUE_HEADS: TableId = 31;
+/// The contents of values, by their versions.
+pub const VALUE_CONTENTS: TableId = 32;
+pub(crate) const VALUE_USAGE: TableId = 33;
 
 /// The columns of a table. `NULL` behind the type marks a column that was added in a later version.
 macro_rules! columns {
@@ -163,6 +167,7 @@ pub(crate) const TABLES: &[Table] = &[
             live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
             first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
             conserving INTEGER NULL, forgotten_sessions INTEGER NULL, paging_head INTEGER NULL,
+            value_version INTEGER NULL, value_expiry INTEGER NULL,
         },
         indexes: &[],
     },
@@ -280,6 +285,25 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! { tenant TEXT NULL, command TEXT NULL, spread BLOB NULL },
         indexes: &[],
     },
+    Table {
+        name: "value_heads",
+        sliced: false,
+        columns: columns! {
+            id BLOB NULL, owner INTEGER NULL, expires INTEGER NULL, bytes INTEGER NULL, version INTEGER NULL,
+            is_final INTEGER NULL, in_set INTEGER NULL, weight INTEGER NULL, sum INTEGER NULL, members INTEGER NULL,
+        },
+        indexes: &[
+            RowIndex { name: "expiry", group: &[], order: Some("expires"), present: None },
+            RowIndex { name: "set", group: &["in_set"], order: Some("version"), present: Some("in_set") },
+        ],
+    },
+    Table {
+        name: "value_contents",
+        sliced: false,
+        columns: columns! { tenant TEXT NULL, name TEXT NULL, member TEXT NULL, content TEXT NULL },
+        indexes: &[],
+    },
+    Table { name: "value_usage", sliced: false, columns: columns! { bytes INTEGER NULL }, indexes: &[] },
 ];
 
 /// SQL expression for the id of a row's task, as clients see it.

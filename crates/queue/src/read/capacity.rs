@@ -44,6 +44,11 @@ impl Capacity<'_> {
         let tenant = self.store.tasks().has_storage_quotas().then(|| codec::tenant(operation)).flatten();
         let pressure = Some(self.pressure(tenant)).filter(|pressure| *pressure != Pressure::default())?;
         let op = codec::decode(operation).ok()?;
+        if let Op::PutValue(put) = op {
+            // The tasks of a tenant at its quota must still end, so only its values count here.
+            let most = pressure.reached_quota.filter(|most| self.features.values.bytes_of(put.tenant) >= *most)?;
+            return Some(Rejection::StorageQuota { most });
+        }
         reached_limit(op.demand(), &pressure).filter(|_| !self.is_repeat(&op))
     }
 
@@ -108,6 +113,7 @@ impl Capacity<'_> {
         let bytes = batches.bytes + self.features.observers.batches.dormant_bytes().get(tenant).unwrap_or(&0);
         let bytes = bytes + self.features.schedules.bytes_of(tenant);
         let ended = stored.ended + self.features.observers.batches.copied_bytes_of(tenant);
+        let ended = ended + self.features.values.bytes_of(tenant);
         let held = self.features.held.usage_of(tenant);
         let held = held.bytes + held.tasks * TASK_BYTES;
         Storage { live: stored.live + held + bytes as u64 + batches.waiting as u64 * TASK_BYTES, ended, ..stored }
@@ -138,6 +144,7 @@ impl Capacity<'_> {
                 (Occupant::Keys, both(self.store.key_count() as u64 * KEY_BYTES)),
                 (Occupant::Schedules, both(self.features.schedules.bytes() as u64)),
                 (Occupant::Sessions, both(sessions.count * SESSION_BYTES)),
+                (Occupant::Values, self.features.values.footprint()),
             ],
             live_tasks: tasks.len() as u64,
             paged_tasks: tasks.paged.tasks,

@@ -29,7 +29,7 @@ pub(crate) fn answer(
     capacity: &Capacity<'_>,
     query: &Query,
 ) -> (Answer, Option<WaitKey>) {
-    let Features { bulk, subscriptions, schedules, owners, held, observers } = features;
+    let Features { bulk, subscriptions, schedules, owners, held, values, observers } = features;
     let Observers { callbacks, batches, outbox } = observers;
     let now = store.clocks().schedule;
     match query {
@@ -147,6 +147,10 @@ pub(crate) fn answer(
                 _ => Ok(true),
             };
             (Answer::Differs(differs), None)
+        }
+        Query::Values(of) => {
+            let (page, wait) = values.answer(of, store.clocks().lease);
+            (Answer::Values(page), wait)
         }
         Query::Overdue => (Answer::Overdue(store.is_overdue()), None),
         Query::Usage => (Answer::Usage(capacity.usage()), None),

@@ -2,7 +2,7 @@
 
 use crate::format::codec;
 use crate::format::create::is_creation;
-use crate::types::admission::Demand;
+use crate::types::admission::{Demand, RESERVED_RESULT_BYTES};
 use crate::types::batches::BatchOp;
 use crate::types::op::{End, Op};
 use crate::types::outbox::OutboxOp;
@@ -57,6 +57,8 @@ impl Op<'_> {
                 };
                 Demand::EndsTask(bytes + artifacts.iter().map(|(about, _)| about.stored_bytes()).sum::<usize>())
             }
+            // A value is the result of a task, but no task has reserved its room.
+            Op::PutValue(put) => Demand::EndsTask(put.bytes().max(RESERVED_RESULT_BYTES + 1)),
             // These free room, serve admitted tasks, or store little and have limits of their own.
             Op::Claim(_)
             | Op::Extend { .. }
@@ -80,6 +82,7 @@ impl Op<'_> {
             | Op::Schedule(_)
             | Op::Declare(_)
             | Op::SetOwned(_)
+            | Op::DeleteValues(_)
             | Op::ForgetSessions { .. }
             | Op::Batch(_)
             | Op::Outbox(_)

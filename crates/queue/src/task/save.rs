@@ -250,6 +250,8 @@ impl TaskStore {
             is_conserving: self.is_conserving,
             forgotten_sessions: self.sessions.forgotten,
             paging_head: self.paging_head,
+            value_version: 0,
+            value_expiry: None,
         }
     }
 

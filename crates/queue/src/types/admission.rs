@@ -162,6 +162,8 @@ pub enum Occupant {
     Schedules,
     /// Producer sessions.
     Sessions,
+    /// Values with an expiry.
+    Values,
 }
 
 /// What a shard holds.
@@ -205,7 +207,7 @@ impl ShardUsage {
 pub struct Storage {
     /// Live tasks, batches and schedules.
     pub live: u64,
-    /// Ended tasks with their results and artifacts, including dead letters, and the copies in batches.
+    /// Ended tasks with their results and artifacts, including dead letters, the copies in batches, and values.
     pub ended: u64,
     /// The quota that was set for the tenant.
     pub own_max: Option<u64>,

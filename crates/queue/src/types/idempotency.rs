@@ -85,7 +85,7 @@ fn numbers(priority: u8, max_attempts: Option<u32>, schedule: &ReadyAt) -> [[u8;
 }
 
 /// Returns the first 128 bits of the SHA-256 of the parts, each preceded by its length.
-fn digest(parts: &[&[u8]]) -> [u8; 16] {
+pub(crate) fn digest(parts: &[&[u8]]) -> [u8; 16] {
     let mut hasher = Sha256::new();
     for part in parts {
         hasher.update((part.len() as u64).to_le_bytes());

@@ -35,3 +35,4 @@ pub(crate) mod stats;
 pub(crate) mod subscriptions;
 pub(crate) mod task;
 pub(crate) mod task_state;
+pub(crate) mod values;

@@ -20,6 +20,7 @@ use crate::types::queue_policy::{QueuePolicy, Quota, TenantLimits};
 use crate::types::schedules::ScheduleOp;
 use crate::types::spread::Mirror;
 use crate::types::subscriptions::SubscriptionOp;
+use crate::types::values::{DeleteValues, PutValue};
 
 /// An operation on the queues of a shard. The API has checked the limits of names and texts.
 #[derive(Clone, Debug, PartialEq)]
@@ -210,6 +211,10 @@ pub enum Op<'a> {
         /// At least this number of sessions stay.
         keep: u64,
     },
+    /// Stores a value, or a member of a set.
+    PutValue(PutValue<'a>),
+    /// Deletes a value, or members of a set.
+    DeleteValues(DeleteValues<'a>),
 }
 
 /// How a worker ends its attempt.
@@ -467,6 +472,8 @@ impl Originator {
             | Op::Rewrite(_)
             | Op::Amend(_)
             | Op::Declare(_)
+            | Op::PutValue(_)
+            | Op::DeleteValues(_)
             | Op::SetOwned(_) => Actor::Producer,
             Op::Claim(_)
             | Op::Extend { .. }

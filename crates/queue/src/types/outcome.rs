@@ -7,6 +7,7 @@ use crate::types::id::{LeaseToken, TaskId};
 use crate::types::queue_policy::PolicyView;
 use crate::types::rejection::Rejection;
 use crate::types::task::TaskView;
+use crate::types::values::Stored;
 
 /// The outcome of an applied operation. Every variant except `Rejected` means success, possibly without a change.
 #[derive(Debug, PartialEq)]
@@ -68,6 +69,8 @@ pub enum Outcome {
     Configured,
     /// What has become of the children of a running task.
     Added(Addition),
+    /// The value is stored, or a final one was kept.
+    Stored(Stored),
     /// The operation was rejected. It changed nothing, except that the task's history records a refused result.
     Rejected(Rejection),
 }

@@ -19,6 +19,7 @@ use crate::types::schedules::{DuePlace, SchedulePage, SchedulesOf};
 use crate::types::stats::{Holding, Offer, QueueStats};
 use crate::types::subscriptions::Subscription;
 use crate::types::task::TaskView;
+use crate::types::values::{ValuePage, ValuesOf};
 
 /// The place in the changes of a shard's queues up to which a reader has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -206,6 +207,8 @@ pub enum Query {
     Differs(Arc<[u8]>),
     /// Returns whether the last entry has left due tasks for the next one.
     Overdue,
+    /// Finds values.
+    Values(ValuesOf),
     /// Returns what the shard holds.
     Usage,
     /// Returns what a tenant stores, with its quota.
@@ -322,6 +325,8 @@ pub enum Answer {
     Differs(Result<bool, Rejection>),
     /// Whether due tasks wait for the next entry.
     Overdue(bool),
+    /// Values.
+    Values(ValuePage),
     /// What the shard holds.
     Usage(ShardUsage),
     /// What a tenant stores.

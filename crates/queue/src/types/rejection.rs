@@ -124,4 +124,6 @@ pub enum Rejection {
     IsSpread,
     /// The shard has reached its limit of spread queues (`SPREAD_QUEUES_MAX`).
     TooManySpread,
+    /// Another value has the row of this key: 63 bits of their digests are equal.
+    KeyCollision,
 }

@@ -32,6 +32,7 @@ use queue::queue_policy::{
 use queue::schedules::{Declare, Missed, ScheduleName, ScheduleOp, ScheduleStep, SetOwned, SetSchedule};
 use queue::spread::{Mirror, MirroredPause, Spread};
 use queue::subscriptions::{Mode, Subscribe, SubscriptionOp};
+use queue::values::{DeleteValues, PutValue, Stored};
 use queue::webhooks::{CallbackEnd, CallbackId, CallbackOp, Resend};
 use queue::{
     Backoff, BackoffPolicy, LeaseToken, Op, Outcome, Payload, Policy, QueueMachine, Rejection, State, TaskId, TaskKey,
@@ -39,6 +40,7 @@ use queue::{
 };
 
 use crate::support::{self, Shard};
+use crate::values::PUT;
 
 #[expect(clippy::disallowed_methods, reason = "golden files are on disk")]
 fn compare(golden: &str, found: &str) {
@@ -518,6 +520,9 @@ fn operations() {
             policy: Some(QueuePolicy { spread: Some(4), ..QueuePolicy::default() }.into()),
             pause: Some(MirroredPause { remaining: Some(Millis(300)), reason: "repair", by: "ann" }),
         }),
+        Op::PutValue(PUT),
+        Op::PutValue(PutValue { member: Some("m"), weight: -300, is_final: true, ..PUT }),
+        Op::DeleteValues(DeleteValues { tenant: "acme", key: "k", members: vec!["m"], version_max: 300 }),
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -658,6 +663,7 @@ fn outcomes() -> Vec<Outcome> {
         .chain([Outcome::Rejected(Rejection::StorageQuota { most: 300 })])
         .chain([Addition::Done { id: [7; 16], has_discarded: true }, Addition::Dormant([7; 16])].map(Outcome::Added))
         .chain([Rejection::WrongShard, Rejection::IsSpread, Rejection::TooManySpread].map(Outcome::Rejected))
+        .chain([Outcome::Stored(Stored { is_new: true, sum: -300 }), Outcome::Rejected(Rejection::KeyCollision)])
         .collect()
 }
 
@@ -863,6 +869,14 @@ fn the_row_of_a_spread_queue_is_that_on_record() {
     shard.apply(&Op::SpreadIfNew { tenant: "acme", command: "mail", shards: 2 });
     shard.restart();
     compare("spread.txt", &printed(&shard, |table| ["outbox", "spread_queues"].contains(&table)));
+}
+
+#[test]
+fn the_rows_of_values_are_those_on_record() {
+    let mut member = crate::paging::member::Member::new();
+    member.run(&[PUT, PutValue { member: Some("m"), weight: -3, is_final: true, ..PUT }].map(Op::PutValue));
+    member.restart();
+    compare("values.txt", &printed(&member.shard, |table| table.starts_with("value_") || table == "shard"));
 }
 
 /// Prints the selected tables of the checkpoint with their rows.

@@ -20,5 +20,6 @@ mod scripts;
 mod sessions;
 mod spread;
 mod support;
+mod values;
 mod waiting;
 mod workflows;

@@ -4,7 +4,7 @@
 //! fall between the entries at random. `CODEQ_PAGING_CASES` sets the number of seeds, and `CODEQ_MODEL_SEED` the first.
 
 mod examples;
-mod member;
+pub(crate) mod member;
 mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -92,6 +92,7 @@ impl Script {
             | Outcome::Redriven(_)
             | Outcome::Edited(_)
             | Outcome::Added(_)
+            | Outcome::Stored(_)
             | Outcome::Done
             | Outcome::Configured => String::new(),
         };
@@ -124,6 +125,7 @@ impl Script {
             Rejection::PayloadTooLarge { most } => format!("the payload has more than {most} bytes"),
             Rejection::VersionMismatch { current } => format!("the policy has version {current}"),
             Rejection::NoCallback => "no such callback".into(),
+            Rejection::KeyCollision => "the key collides".into(),
             Rejection::NoSubscription => "no such subscription".into(),
             Rejection::TooManySubscriptions => "too many subscriptions".into(),
             Rejection::NoSchedule => "no such schedule".into(),

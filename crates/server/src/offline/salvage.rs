@@ -61,6 +61,9 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
         }
         Ok(())
     })?;
+    if dropped.iter().any(|row| schema().tables[usize::from(row.table)].name.starts_with("value_")) {
+        queue::values::mend(rows, &mut mended.changes)?;
+    }
     let named = dropped.iter().filter(|row| row.table == LIVE).count() as u64;
     let vanished = recount(rows, &mut mended.changes)?.saturating_sub(named);
     if vanished > 0 {
@@ -78,6 +81,8 @@ fn harmless_loss(table: &str) -> Option<&'static str> {
         "orphaned_payloads" => Some("the payload of a deleted task remains in the file"),
         "schedule_owners" => Some("the next list of schedules that an owner declares counts as new"),
         "usage" => Some("some completed tasks do not count among the stored bytes of their tenant"),
+        "value_heads" | "value_contents" => Some("a stored value, such as a result of Celery, is lost"),
+        "value_usage" => Some("the size of a tenant's values is counted again"),
         _ => None,
     }
 }

@@ -65,6 +65,7 @@ mod subscriptions;
 mod topics;
 mod traces;
 mod transports;
+mod values;
 mod waiting_tasks;
 mod warnings;
 mod webhooks;

@@ -55,7 +55,7 @@ impl Translate<judged::Answer> for Outcome {
         match self {
             Outcome::Released => judged::Answer::Released,
             Outcome::Configured => judged::Answer::Configured,
-            Outcome::Done => judged::Answer::Done,
+            Outcome::Done | Outcome::Stored(_) => judged::Answer::Done,
             Outcome::Added(Addition::Done { id, has_discarded }) => {
                 judged::Answer::Added { id: id.translate(names), has_discarded: *has_discarded }
             }

@@ -50,7 +50,7 @@ impl NewFeatures {
         Ok(NewFeatures { servers: servers.to_vec(), batch, fingerprint })
     }
 
-    fn requests(&self) -> [(&'static str, String, Value); 5] {
+    fn requests(&self) -> [(&'static str, String, Value); 6] {
         let delayed = json!({ "filter": { "command": "new-delayed" }, "states": ["DELAYED"] });
         let schedule = json!({ "command": "new-owned", "name": "yearly", "cron": "@yearly", "task": { "payload": 1 } });
         [
@@ -59,6 +59,7 @@ impl NewFeatures {
             ("POST", "/v1/codeq/tasks/retry".to_owned(), delayed),
             ("PUT", "/v1/codeq/schedule-owners/shop".to_owned(), json!({ "schedules": [schedule] })),
             ("PATCH", "/v1/codeq/admin/topics/new-spread".to_owned(), json!({ "spread": true })),
+            ("POST", "/v1/codeq/values/put".to_owned(), json!({ "key": "new", "ttlSeconds": 60 })),
         ]
     }
 

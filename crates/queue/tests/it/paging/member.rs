@@ -17,8 +17,8 @@ pub(super) const ALLOW_PAGING: Op<'static> = Op::AllowPaging { head: 2 };
 /// A wait of more steps counts as endless.
 pub(super) const STEPS_MAX: usize = 2_000;
 
-pub(super) struct Member {
-    pub(super) shard: Shard,
+pub(crate) struct Member {
+    pub(crate) shard: Shard,
     /// The number of rows that each fetch has read.
     pub(super) fetches: Vec<usize>,
     fetch: Option<FetchStage>,
@@ -30,14 +30,14 @@ enum FetchStage {
 }
 
 impl Member {
-    pub(super) fn new() -> Member {
+    pub(crate) fn new() -> Member {
         let mut shard = Shard::new(START);
         shard.machine.limit_resident(0);
         Member { shard, fetches: Vec::new(), fetch: None }
     }
 
     /// Saves, and restores with a lookup. Returns the number of rows that the start has read.
-    pub(super) fn restart(&mut self) -> usize {
+    pub(crate) fn restart(&mut self) -> usize {
         self.shard.save(usize::MAX, |_| ());
         let mut rows = CountedRows { store: &mut self.shard.store, count: 0 };
         self.shard.machine = QueueMachine::restore(INFO, &mut rows).expect("the checkpoint reads back");
@@ -52,12 +52,30 @@ impl Member {
         self.shard.machine.prepare_entry(&entry, operations.iter().map(Vec::as_slice))
     }
 
+    /// Fetches until `is_ready`.
+    pub(crate) fn fetch_until(&mut self, mut is_ready: impl FnMut(&mut Member) -> bool) {
+        for _ in 0..STEPS_MAX {
+            if is_ready(self) {
+                return;
+            }
+            self.step_fetch().expect("the rows are intact");
+        }
+        panic!("the fetches do not end");
+    }
+
+    /// Prepares an entry and applies it.
+    pub(crate) fn run(&mut self, ops: &[Op<'_>]) -> Vec<Outcome> {
+        let operations: Vec<_> = ops.iter().map(encoded).collect();
+        self.fetch_until(|member| member.prepare(&operations));
+        apply(&mut self.shard, &operations)
+    }
+
     pub(super) fn is_fetching(&self) -> bool {
         self.fetch.is_some()
     }
 
     /// Evicts tasks and creates a fetch, or runs it, or delivers its rows.
-    pub(super) fn step_fetch(&mut self) -> Result<(), Unreadable> {
+    pub(crate) fn step_fetch(&mut self) -> Result<(), Unreadable> {
         match self.fetch.take() {
             None => self.fetch = self.shard.machine.page().map(FetchStage::Created),
             Some(FetchStage::Created(fetch)) => {
@@ -71,7 +89,7 @@ impl Member {
         Ok(())
     }
 
-    pub(super) fn usage(&self) -> ShardUsage {
+    pub(crate) fn usage(&self) -> ShardUsage {
         let (Answer::Usage(usage), _) = self.shard.query(&Query::Usage) else { panic!("asked for the usage") };
         usage
     }
@@ -83,7 +101,7 @@ pub(super) fn apply(shard: &mut Shard, operations: &[Vec<u8>]) -> Vec<Outcome> {
     operations.iter().map(|bytes| shard.machine.apply(bytes, &mut shard.effects).expect("it is known")).collect()
 }
 
-pub(super) fn encoded(op: &Op<'_>) -> Vec<u8> {
+pub(crate) fn encoded(op: &Op<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     codec::encode(op, &mut bytes);
     bytes
