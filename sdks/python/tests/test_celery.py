@@ -19,6 +19,7 @@ import pytest
 from celery import Celery, chord, group
 from celery.exceptions import ChordError, NotRegistered, TaskRevokedError
 from harness import IS_TIMED, LONGEST, Run, Server, until
+from kombu.exceptions import OperationalError
 
 from codeq import Codeq, Task
 
@@ -236,6 +237,18 @@ def test_a_task_that_kills_its_process_becomes_a_dead_letter(server: Server, tmp
         assert (dead.state, site.runs()) == ("DEAD", ["crash"] * 2)
         assert "WorkerLostError" in (dead.error_type or "")
         assert (f"w1:x:{worker.pid}", 2) in [(each.name, each.slots) for info in site.codeq.workers() for each in info.instances]
+
+
+def test_a_full_server_drains(servers: Run, tmp_path: Path) -> None:
+    with servers.scene("full"):
+        site = Site([servers.own_server("--limits-max-live-tasks", "20")], tmp_path)
+        results = [site.call("echo", number).delay() for number in range(20)]
+        with pytest.raises(OperationalError, match="no_space"):
+            site.call("echo", 20, retry=False).delay()
+        assert results[0].state == "PENDING"
+        with site.worker("--pool=solo"):
+            assert [result.get(LONGEST) for result in results] == list(range(20))
+            until(lambda: [task.state for task in site.codeq.find()] == ["COMPLETED"] * 20, "there is no other task")
 
 
 def test_a_lost_worker_repeats_only_late_acknowledgements(server: Server, tmp_path: Path) -> None:

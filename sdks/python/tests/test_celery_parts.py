@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import pickle
 import socket
@@ -17,19 +18,18 @@ from uuid import uuid4
 import pytest
 from celery import Celery
 from celery.app.task import Context
-from celery.exceptions import ChordError, ImproperlyConfigured
+from celery.exceptions import ImproperlyConfigured
 from celery.exceptions import TimeoutError as ResultTimeout
 from harness import LONGEST, PASS, Run, Server, expect_timely, problem, until
 from kombu import Connection, Exchange, Queue
 from kombu.exceptions import OperationalError
 
-from codeq import Codeq, Refused, Task, Unavailable
+from codeq import Codeq, Refused, Unavailable
 from codeq.celery.backend import CALLBACK_PAUSE, CHORD_LIFETIME_MIN
-from codeq.celery.chords import Chord, Part
-from codeq.celery.entries import EMPTY_LIFETIME, KEY_MAX, Entries
 from codeq.celery.messages import LABEL_MAX
 from codeq.celery.order import STRATEGIES
 from codeq.celery.settings import Settings
+from codeq.celery.values import KEY_MAX, KEYS_MAX, Stored, Values
 from codeq.worker.claims import CLAIM_MAX, QUEUES_MAX
 
 TRANSPORT = "codeq.celery:Transport"
@@ -37,11 +37,6 @@ TRANSPORT = "codeq.celery:Transport"
 
 def url_of(server: Server) -> str:
     return server.url.replace("http", "codeq")
-
-
-def lifetime_of(task: Task) -> float:
-    assert task.run_at and task.created_at
-    return (task.run_at - task.created_at).total_seconds()
 
 
 @pytest.fixture
@@ -200,6 +195,12 @@ def test_on_interval_pauses_in_proportion_to_its_duration(
         nonlocal now
         now += seconds
 
+    def read(
+        values: Values, keys: list[str], wait: float, _: int, original: Callable[..., list[Stored]] = Values.read
+    ) -> list[Stored]:
+        advance(wait > 0)
+        return original(values, keys)
+
     def on_interval() -> None:
         calls.append(now)
         advance(duration)
@@ -207,189 +208,144 @@ def test_on_interval_pauses_in_proportion_to_its_duration(
             celery.backend.mark_as_done(task_id, 7)
 
     monkeypatch.setattr("codeq.celery.backend.time", SimpleNamespace(monotonic=lambda: now))
-    monkeypatch.setattr(Entries, "wait", lambda *_: advance(1))
+    monkeypatch.setattr(Values, "read", read)
     assert [meta["result"] for _, meta in celery.backend.get_many([task_id], timeout=100, on_interval=on_interval)] == [7]
     assert calls == expected
 
 
 def test_values_expire(app: Codeq, queue: str) -> None:
-    entries = Entries(app, queue)
-    entries.write("kept", b"\xff", None)
-    entries.wait(entries.offer("brief", "1", 0.1), LONGEST)
-    assert [entry.value for entry in entries.read(["kept", "brief"])] == [b"\xff", None]
-
-
-def test_a_task_counts_once_in_each_round_of_its_chord(celery: Any, app: Codeq, queue: str) -> None:
-    chord = Chord(Entries(app, queue), "chord", 600, celery.backend)
-
-    def end(name: str) -> list[str] | None:
-        chord.append(Part(name, "SUCCESS", "ab".index(name)))
-        parts = chord.parts()
-        return None if parts is None else [part.task_id for part in parts]
-
-    for _ in range(2):
-        chord.open(2)
-        assert [end(name) for name in "bba"] == [None, None, ["a", "b"]]
-        chord.close()
-    assert [end(name) for name in "ab"] == [None, None]
-
-
-def test_a_chord_outlasts_short_results(celery: Any, app: Codeq, queue: str) -> None:
-    celery.conf.update(result_expires=60, result_backend_transport_options={"results_queue": queue})
-    celery.backend.add_to_chord("chord", celery.AsyncResult("a"))
-    [record] = [task for task in app.find(queue=queue) if app.get(task.id).payload["value"]]
-    assert lifetime_of(record) == pytest.approx(CHORD_LIFETIME_MIN, abs=60)
-
-
-def test_a_chord_fails_once_when_its_header_is_too_slow(
-    celery: Any, app: Codeq, queue: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    chord = Chord(Entries(app, queue), "chord", 600, celery.backend)
-    chord.open(3)
-    monkeypatch.setattr("codeq.celery.chords.time", SimpleNamespace(time=lambda: time.time() + 601))
-    chord.append(Part("a", "SUCCESS", 0))
-    with pytest.raises(ChordError, match="result_chord_expires"):
-        chord.parts()
-    chord.close()
-    chord.append(Part("b", "SUCCESS", 1))
-    assert chord.parts() is None
+    values = Values(app, queue)
+    values.put("kept", b"\xff", None)
+    values.put("brief", "1", 0.1)
+    until(lambda: not values.read(["brief"])[0].version, "the value expires")
+    assert [each.value for each in values.read(["brief"] * KEYS_MAX + ["kept"])] == [None] * KEYS_MAX + [b"\xff"]
 
 
 class Header:
     """Stands in for the client and the workers of a frozen chord, whose header has the tasks `a` and `b`."""
 
-    def __init__(self, celery: Any, app: Codeq, queue: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, server: Server, queue: str, **settings: object) -> None:
         """The bodies are sent to `queue`."""
+        celery = Celery(broker=url_of(server), backend=url_of(server), set_as_current=False)
+        celery.conf.update(broker_transport=TRANSPORT, task_default_queue=queue, **settings)
         celery.conf.result_backend_transport_options = {"results_queue": f"{queue}.results"}
-        self._celery, self._app, self._queue, self._monkeypatch = celery, app, queue, monkeypatch
+        self.backend, self._app, self._queue = celery.backend, Codeq(server.url), queue
         self._body = celery.signature("body")
         self.result = self._body.freeze()
 
     def apply(self) -> None:
-        self._celery.backend.set_chord_size("g", 2)
+        self.backend.set_chord_size("g", 2)
 
     def end(self, *results: str) -> None:
         """Ends a task for each result. The first letter of a result names its task."""
         for result in results:
-            request = Context(id=result[0], group="g", group_index="ab".index(result[0]), chord=dict(self._body))
-            self._celery.backend.on_chord_part_return(request, "SUCCESS", result)
+            request = Context(id=result[0], group="g", group_index=ord(result[0]), chord=dict(self._body))
+            self.backend.on_chord_part_return(request, "SUCCESS", result)
 
     def bodies(self) -> list[list[str]]:
         """Returns the argument of each body that has been started."""
         return [task.payload["args"][0] for task in self._app.find(queue=self._queue, with_data=True, order="created")]
 
-    def entries(self) -> dict[str, Task]:
-        found = self._app.find(queue=f"{self._queue}.results", state="DELAYED", with_data=True)
-        return {task.payload["key"].rpartition(".")[2]: task for task in found}
+    def members(self) -> list[str]:
+        return list(Values(self._app, f"{self._queue}.results").members("chord-unlock-g"))
 
-    def values(self) -> set[str]:
-        return {name for name, task in self.entries().items() if task.payload["value"]}
-
-    def expire_empty_entries(self) -> None:
-        for task in self.entries().values():
-            if not task.payload["value"]:
-                self._app.cancel(task.id)
-        now = time.time() + EMPTY_LIFETIME
-        self._monkeypatch.setattr("codeq.celery.chords.time", SimpleNamespace(time=lambda: now))
-
-    def before(self, method: str, name: str, action: Callable[[], object]) -> None:
-        """Runs `action` once, before the next call of a method of `Entries` whose first key ends with `name`."""
-        original = getattr(Entries, method)
-
-        def interrupted(entries: Entries, keys: str | list[str], *arguments: object) -> Any:
-            if (keys if isinstance(keys, str) else keys[0]).endswith(f".{name}"):
-                self._monkeypatch.setattr(Entries, method, original)
-                action()
-            return original(entries, keys, *arguments)
-
-        self._monkeypatch.setattr(Entries, method, interrupted)
+    def store_as_task(self, key: str, value: object) -> None:
+        """Stores a value as version 0.4 does."""
+        payload = {"key": key, "value": json.dumps(value)}
+        self._app.create(f"{self._queue}.results", payload, key=key, key_mode="replace", delay=3600)
 
 
 @pytest.fixture
-def header(celery: Any, app: Codeq, queue: str, monkeypatch: pytest.MonkeyPatch) -> Header:
-    header = Header(celery, app, queue, monkeypatch)
+def header(server: Server, queue: str) -> Header:
+    header = Header(server, queue)
     header.apply()
     return header
 
 
-def test_an_ended_chord_keeps_one_value(header: Header) -> None:
-    header.end("a1", "b1")
-    assert header.values() == {"closed"}
-    others = [task for name, task in header.entries().items() if name != "closed"]
-    assert all(lifetime_of(task) == pytest.approx(EMPTY_LIFETIME, abs=60) for task in others)
+def before(monkeypatch: pytest.MonkeyPatch, method: str, action: Callable[[], object]) -> None:
+    """Runs `action` once, before the next call of a method of `Values`."""
+    original = getattr(Values, method)
+
+    def interrupted(*arguments: object) -> Any:
+        monkeypatch.setattr(Values, method, original)
+        action()
+        return original(*arguments)
+
+    monkeypatch.setattr(Values, method, interrupted)
 
 
-@pytest.mark.parametrize("is_late", [False, True])
-def test_an_ended_chord_ignores_repeated_tasks_and_can_be_applied_again(header: Header, is_late: bool) -> None:
+def test_a_task_counts_once_and_an_ended_chord_keeps_nothing(header: Header) -> None:
+    results = [chr(ord("a") + number) for number in range(KEYS_MAX + 1)]
+    header.backend.set_chord_size("g", len(results))
+    header.end("b", *reversed(results))
+    assert (header.bodies(), header.members()) == ([results], [])
+
+
+@pytest.mark.parametrize(("seconds", "bodies", "state"), [(-60, [["a1", "b1"]], "PENDING"), (60, [], "FAILURE")])
+def test_a_chord_outlasts_short_results_and_fails_when_its_header_is_too_slow(
+    servers: Run, queue: str, seconds: int, bodies: list[list[str]], state: str
+) -> None:
+    with servers.scene("slow"):
+        server = servers.test_server()
+        header = Header(server, queue, result_expires=60)
+        header.apply()
+        header.end("a1")
+        server.advance(int(CHORD_LIFETIME_MIN + seconds) * 1000)
+        header.end("b1")
+        assert (header.bodies(), header.result.state, header.members()) == (bodies, state, [])
+        assert bodies or "result_chord_expires" in str(header.result.result)
+
+
+def test_an_ended_chord_ignores_repeated_tasks_and_can_be_applied_again(header: Header) -> None:
     header.end("a1", "b1")
-    if is_late:
-        header.expire_empty_entries()
     header.end("a2")  # Celery stores the size only before it sends the last task.
     header.apply()
     header.end("b2", "a2", "b2")
     assert header.bodies() == [["a1", "b1"], ["a2", "b2"]]
 
 
-def test_a_chord_is_applied_again_before_it_is_closed(header: Header, caplog: pytest.LogCaptureFixture) -> None:
-    header.before("write", "closed", header.apply)
+def test_a_chord_is_applied_again_before_it_is_closed(header: Header, monkeypatch: pytest.MonkeyPatch) -> None:
+    before(monkeypatch, "remove", header.apply)
     header.end("a1", "b1", "a2", "b2")
     assert header.bodies() == [["a1", "b1"], ["a2", "b2"]]
-    assert "cannot delete" not in caplog.text
 
 
-def test_a_repeated_task_does_not_fail_a_chord_whose_records_were_just_deleted(header: Header) -> None:
-    header.end("a1")
-    header.before("read", "0", lambda: header.end("b1"))
-    header.end("a1")
+@pytest.mark.parametrize("repeated", ["a1", "b1"])
+def test_a_repeated_task_does_not_disturb_a_closing_chord(header: Header, repeated: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    before(monkeypatch, "members", lambda: header.end(repeated))
+    header.end("a1", "b1")
     assert (header.bodies(), header.result.state) == ([["a1", "b1"]], "PENDING")
 
 
-def test_a_stalled_task_of_the_next_round_does_not_take_the_place_of_a_deleted_record(header: Header) -> None:
-    def stall() -> None:
-        header.end("a1", "b1")
-        header.expire_empty_entries()
-
-    header.before("offer", "0", stall)
-    header.end("a2")
-    header.apply()
-    header.end("b2")
-    assert header.bodies() == [["a1", "b1"], ["a2", "b2"]]
-
-
-def test_a_task_that_cannot_read_its_chord_does_not_reopen_deleted_records(header: Header) -> None:
-    def outage() -> None:
-        header.end("b1")
-        raise Unavailable("no answer")
-
-    header.before("read", "size", outage)
-    header.end("a1")
-    header.apply()
-    header.end("a2", "b2")
-    assert header.bodies() == [["a1", "b1"], ["a2", "b2"]]
-
-
-def test_a_chord_with_a_short_lifetime_lets_its_records_expire(header: Header, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("codeq.celery.Backend._chord_lifetime", EMPTY_LIFETIME - 1)
-    header.end("a1", "b1")
-    assert header.values() == {"0", "1", "hint", "closed"}
-
-
-def test_a_chord_ends_if_its_worker_dies_before_closing_it(header: Header) -> None:
-    header.before("write", "closed", sys.exit)
+def test_a_chord_ends_if_its_worker_dies_before_closing_it(header: Header, monkeypatch: pytest.MonkeyPatch) -> None:
+    before(monkeypatch, "remove", sys.exit)
     with pytest.raises(SystemExit):
         header.end("a1", "b1")
     header.end("b1")
-    assert (header.bodies(), header.values()) == ([["a1", "b1"]] * 2, {"2", "closed"})
+    assert (header.bodies(), header.members()) == ([["a1", "b1"]] * 2, [])
 
 
-@pytest.mark.parametrize("method", ["discard", "delete"])
 def test_a_failed_cleanup_fails_neither_the_task_nor_the_chord(
-    header: Header, method: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    header: Header, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(Entries, method, Mock(side_effect=Unavailable("no answer")))
-    header.end("a1", "b1", "a1", "b1")
+    monkeypatch.setattr(Values, "remove", Mock(side_effect=Unavailable("no answer")))
+    header.end("a1", "b1", "a1")
     assert (header.bodies(), header.result.state) == ([["a1", "b1"]], "PENDING")
     assert "cannot delete the values of the ended chord g" in caplog.text
+
+
+@pytest.mark.parametrize("later", ["b", "bc"])
+def test_results_and_chords_of_version_0_4(server: Server, queue: str, later: str) -> None:
+    header = Header(server, queue)
+    header.store_as_task("celery-task-meta-a", {"status": "SUCCESS", "result": 7, "task_id": "a"})
+    header.store_as_task("chord-unlock-g.size", {"round": "r", "size": 1 + len(later), "opened": 0})
+    header.store_as_task("chord-unlock-g.0", ["nonce", "a", "SUCCESS", ord("a"), "a"])
+    header.end(*later)
+    assert (header.bodies(), header.members()) == ([["a", *later]], [])
+    result = header.backend.app.AsyncResult("a")
+    assert (result.get(LONGEST), header.backend.get_state("a")) == (7, "SUCCESS")
+    result.forget()
+    assert result.state == "PENDING"
 
 
 def test_a_worker_stores_its_result_after_an_outage(servers: Run) -> None:

@@ -91,7 +91,6 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/use/batches.md",
     "docs/use/long-tasks.md",
     "docs/use/webhooks.md",
-    "docs/use/celery.md",
     "docs/use/web-applications.md",
     "docs/use/testing.md",
     "docs/use/recipes.md",

@@ -1,4 +1,4 @@
-"""The result backend: Celery's key-value backend on `entries`, with waits at the server and chords without polling."""
+"""The result backend: Celery's key-value backend on `values`, with waits at the server and chords without polling."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ from celery.result import GroupResult, allow_join_result
 from kombu.utils.url import maybe_sanitize_url
 
 from ..errors import OutcomeUnknown, Unavailable
-from .chords import Chord, Part
-from .entries import Entries, Value
+from .chords import COMPLETE, Chord, Part
+from .legacy import Legacy
 from .settings import Settings
+from .values import Stored, Value, Values
 
 log = logging.getLogger("codeq")
 
@@ -47,10 +48,12 @@ class Backend(KeyValueStoreBackend):
         super().__init__(app=app, url=url, **options)
         own = app.conf.result_backend_transport_options or {}
         settings = Settings.read((url or "").split(";"), {**app.conf.broker_transport_options, **own})
-        self._entries = Entries(settings.producer(), settings.results_queue)
-        patient = dataclasses.replace(settings, retry_for=max(settings.retry_for, OUTAGE_MAX))
-        self._outcomes = Entries(patient.producer(), settings.results_queue)
-        """The same entries, for a worker that has run a task."""
+        client = settings.producer()
+        self._values, self._legacy = Values(client, settings.results_queue), Legacy(client, settings.results_queue)
+        patient = dataclasses.replace(settings, retry_for=max(settings.retry_for, OUTAGE_MAX)).producer()
+        self._outcomes = Values(patient, settings.results_queue)
+        """The same values, for a worker that has run a task."""
+        self._legacy_chords = Legacy(patient, settings.results_queue)
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: dict[str, Any] | None = None) -> Any:
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
@@ -75,24 +78,27 @@ class Backend(KeyValueStoreBackend):
 
     def mget(self, keys: Sequence[bytes]) -> list[Value | None]:
         """Returns the value of each key."""
-        return [entry.value for entry in self._entries.read([key.decode() for key in keys])]
+        names = [key.decode() for key in keys]
+        return [
+            found.value if found.version else self._legacy.read(name)
+            for name, found in zip(names, self._values.read(names), strict=True)
+        ]
 
     def set(self, key: bytes, value: Value) -> None:
         """Stores a value for the time of `result_expires`."""
-        self._entries.write(key.decode(), value, self.expires)
+        self._values.put(key.decode(), value, self.expires)
 
     def delete(self, key: bytes) -> None:
         """Deletes a value."""
-        self._entries.delete([key.decode()])
+        self._legacy.delete(key.decode())
+        self._values.delete(key.decode())
 
     def _store_result(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any) -> Any:
-        # The inherited method reads first, because a success is final. An offer does both in one request if the key is new.
+        # The inherited method reads first, because a success is final. The server checks that in the same request.
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         key, value = self.get_key_for_task(task_id), self.encode(meta | {"task_id": task_id})
-        entries = self._entries if request is None else self._outcomes
-        found = entries.offer(key.decode(), value, self.expires).value
-        if found != value and (found is None or self.decode(found)["status"] != states.SUCCESS):
-            entries.write(key.decode(), value, self.expires)
+        values = self._values if request is None else self._outcomes
+        values.put(key.decode(), value, self.expires, final=state == states.SUCCESS)
         return result
 
     # Waits
@@ -120,20 +126,23 @@ class Backend(KeyValueStoreBackend):
     ) -> Iterator[tuple[str, Meta]]:
         """Yields tasks as they end. Waits at the server for one of them, and reads the others every `interval` seconds."""
         until, rounds = time.monotonic() + (math.inf if timeout is None else timeout), 0
-        pending: dict[str, Value | None] = dict.fromkeys(task_ids)
-        callback_due = 0.0
+        pending = dict.fromkeys(task_ids, Stored(None))
+        callback_due = wait = 0.0
         while pending:
-            entries = self._entries.read([self.get_key_for_task(task_id).decode() for task_id in pending])
-            for task_id, entry in zip(list(pending), entries, strict=True):
-                if entry.value is not None and entry.value != pending[task_id]:
-                    pending[task_id], meta = entry.value, self.decode_result(entry.value)
+            # The server waits for the first key, and the last task tends to end last.
+            waiting = list(pending)
+            keys = [self.get_key_for_task(task_id).decode() for task_id in waiting]
+            found = self._values.read(keys[::-1], wait, pending[waiting[-1]].version)[::-1]
+            for task_id, key, stored in zip(waiting, keys, found, strict=True):
+                value = self._legacy.read(key) if not stored.version and (not rounds or key == keys[-1]) else stored.value
+                seen, pending[task_id] = pending[task_id], Stored(value, stored.version)
+                if value is not None and value != seen.value:
+                    meta = self.decode_result(value)
                     if on_message:
                         on_message(meta)
                     if meta["status"] in READY_STATES:
                         del pending[task_id]
                         yield task_id, meta
-                        continue
-                awaited = entry
             rounds += 1
             if not pending or rounds == max_iterations:
                 return
@@ -142,7 +151,7 @@ class Backend(KeyValueStoreBackend):
                 callback_due = begun + (time.monotonic() - begun) * (1 + CALLBACK_PAUSE)
             if (left := until - time.monotonic()) <= 0:
                 raise ResultTimeout("The operation timed out.")
-            self._entries.wait(awaited, min(left, interval or 0.5))
+            wait = min(left, interval or 0.5)
 
     # Chords
 
@@ -153,22 +162,24 @@ class Backend(KeyValueStoreBackend):
         if type(results) in (list, tuple) and any(isinstance(each, GroupResult) for each in results):
             shape = self.encode({"result": self.app.GroupResult(*header_result_args).as_tuple()})
             lifetime = self.expires and self._chord_lifetime and max(self.expires, self._chord_lifetime)
-            self._entries.write(self.get_key_for_group(group_id).decode(), shape, lifetime)
+            self._values.put(self.get_key_for_group(group_id).decode(), shape, lifetime)
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         """Stores the number of tasks in the header."""
-        self._chord(group_id, self._entries).open(chord_size)
+        self._chord(group_id, self._values).open(chord_size)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         """Makes the chord wait for one more task."""
-        self._chord(chord_id, self._outcomes).append(Part(result.id))
+        self._chord(chord_id, self._outcomes).add(Part(result.id))
 
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         """Records the end of a task of the header. After the last one, starts the body or fails it."""
         if not request.group or not request.id:
             return
         chord = self._chord(request.group, self._outcomes)
-        chord.append(Part(request.id, state, request.group_index, self.encode_result(result, state)))
+        added = chord.add(Part(request.id, state, request.group_index, self.encode_result(result, state)))
+        if added.sum != COMPLETE and not self._legacy_chords.move(chord):
+            return
         try:
             if (parts := chord.parts()) is None:
                 return
@@ -177,11 +188,10 @@ class Backend(KeyValueStoreBackend):
             log.exception("the chord %s has failed", request.group)
             failure = error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
             self.chord_error_from_stack(maybe_signature(request.chord, app=self.app), failure)
-        if chord.close():
-            try:
-                chord.clean_up()
-            except Exception as error:
-                log.warning("cannot delete the values of the ended chord %s; they expire later: %s", request.group, error)
+        try:
+            chord.close()
+        except Exception as error:
+            log.warning("cannot delete the values of the ended chord %s; they expire later: %s", request.group, error)
 
     def _join(self, group_id: str, parts: list[Part]) -> Any:
         """Returns the argument of the body. Raises if a task has failed."""
@@ -196,8 +206,8 @@ class Backend(KeyValueStoreBackend):
                 raise ChordError(f"Dependency {part.task_id} raised {result!r}") from result
         return results
 
-    def _chord(self, group_id: str, entries: Entries) -> Chord:
-        return Chord(entries, self.get_key_for_chord(group_id).decode(), self._chord_lifetime, self)
+    def _chord(self, group_id: str, values: Values) -> Chord:
+        return Chord(values, self.get_key_for_chord(group_id).decode(), self._chord_lifetime, self)
 
     @property
     def _chord_lifetime(self) -> float | None:
