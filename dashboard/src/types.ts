@@ -505,6 +505,17 @@ export interface components {
       /** @description The reason of the cancellation. */
       reason?: string | null;
     };
+    /** @description Messages of a channel. */
+    ChannelMessages: {
+      /** @description Whether messages before these may be lost. */
+      gap: boolean;
+      /** @description The messages, the oldest first. */
+      messages: unknown[];
+      /** @description `after` for the next request. */
+      next: number;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description The activity in a range of time, as this node has seen it. Times are in milliseconds since the Unix epoch. */
     Chart: {
       /** @description The start of the range. */
@@ -2139,6 +2150,13 @@ export interface components {
       /** @description The code as a URN. */
       type?: string;
     };
+    /** @description A message for the readers of a channel. */
+    Publish: {
+      /** @description The name of the channel. */
+      channel: string;
+      /** @description Any JSON, up to 1 MiB. Default: null. */
+      message?: unknown;
+    };
     /** @description The deletion of many dead letters. */
     PurgeDead: {
       /** @description Must be `purge`, except in a dry run. */
@@ -2450,6 +2468,15 @@ export interface components {
       term: number;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description A channel to read. */
+    ReadChannel: {
+      /** @description `next` of the previous response, from any node. Without it, the response has no messages. */
+      after?: number | null;
+      /** @description The name of the channel. */
+      channel: string;
+      /** @description The longest wait for a message. */
+      waitSeconds?: number | null;
     };
     /** @description A set to read. */
     ReadMembers: {
@@ -3834,6 +3861,7 @@ export type CallbackPage = components["schemas"]["CallbackPage"];
 export type CallbackTask = components["schemas"]["CallbackTask"];
 export type Cancel = components["schemas"]["Cancel"];
 export type CancelMany = components["schemas"]["CancelMany"];
+export type ChannelMessages = components["schemas"]["ChannelMessages"];
 export type Chart = components["schemas"]["Chart"];
 export type ChartBacklog = components["schemas"]["ChartBacklog"];
 export type ChartPercentiles = components["schemas"]["ChartPercentiles"];
@@ -3926,6 +3954,7 @@ export type Pause = components["schemas"]["Pause"];
 export type Permission = components["schemas"]["Permission"];
 export type Permissions = components["schemas"]["Permissions"];
 export type Problem = components["schemas"]["Problem"];
+export type Publish = components["schemas"]["Publish"];
 export type PurgeDead = components["schemas"]["PurgeDead"];
 export type PurgeQueue = components["schemas"]["PurgeQueue"];
 export type PutValue = components["schemas"]["PutValue"];
@@ -3943,6 +3972,7 @@ export type RaftGroup = components["schemas"]["RaftGroup"];
 export type RaftPeer = components["schemas"]["RaftPeer"];
 export type RaftQuorum = components["schemas"]["RaftQuorum"];
 export type RaftStatus = components["schemas"]["RaftStatus"];
+export type ReadChannel = components["schemas"]["ReadChannel"];
 export type ReadMembers = components["schemas"]["ReadMembers"];
 export type ReadValues = components["schemas"]["ReadValues"];
 export type Readiness = components["schemas"]["Readiness"];

@@ -32,6 +32,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         features::schedules::routes(),
         features::subscriptions::routes(),
         features::values::routes(),
+        features::channels::routes(),
         tasks::groups::routes(),
         queues::list::routes(),
         compat::codeq::routes(),

@@ -187,6 +187,11 @@ pub mod values {
     pub use crate::types::values::*;
 }
 
+/// Messages for all readers in a tenant.
+pub mod channels {
+    pub use crate::types::channels::*;
+}
+
 /// Operations that one shard sends to another.
 pub mod outbox {
     pub use crate::types::outbox::*;

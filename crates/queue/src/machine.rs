@@ -163,7 +163,7 @@ impl QueueMachine {
     /// Passes an operation to its rule or to its feature.
     fn apply_op(&mut self, op: &Op<'_>) -> Result<Outcome, Rejection> {
         let store = &mut self.store;
-        let Features { bulk, subscriptions, schedules, owners, held, values, observers } = &mut self.features;
+        let Features { bulk, subscriptions, schedules, owners, held, values, channels, observers } = &mut self.features;
         match op {
             Op::Create(op) => create::create(store, op, observers),
             Op::Claim(op) => Ok(claim::outcome(store, op, observers)),
@@ -258,6 +258,10 @@ impl QueueMachine {
             Op::Callback(op) => observers.callbacks.apply(op, &mut TaskRecords::new(store)),
             Op::PutValue(op) => values.put(op, &mut store.context()),
             Op::DeleteValues(op) => Ok(values.delete(op, &mut store.context())),
+            Op::Publish { tenant, channel, message } => {
+                channels.publish(tenant, channel, message, &mut store.context());
+                Ok(Outcome::Done)
+            }
             Op::Subscription(op) => subscriptions.apply(op, &mut store.context()),
             Op::Schedule(op) => schedules.apply(op, &mut TaskControl::new(store, observers)),
             Op::Declare(op) => owners.declare(op, store.entry().term, store.clocks().lease),

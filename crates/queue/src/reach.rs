@@ -114,6 +114,7 @@ impl References<'_> {
             | Op::ResetTime
             | Op::PutValue(_)
             | Op::DeleteValues(_)
+            | Op::Publish { .. }
             | Op::ForgetSessions { .. } => {}
         }
     }

@@ -70,7 +70,7 @@ const CHAPTERS: &[(&str, &[&str])] = &[
     ("Batches", &["batches"]),
     ("Dead letters", &["dlq"]),
     ("Webhooks", &["webhooks"]),
-    ("For Celery", &["values"]),
+    ("For Celery", &["values", "channels"]),
     ("Bulk operations", &["operations"]),
     ("Live figures and the dashboard", &["overview", "stream", "workers", "ui"]),
     ("Identity and API description", &["whoami", "openapi.json"]),

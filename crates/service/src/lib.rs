@@ -12,6 +12,7 @@
 pub mod batches;
 pub mod bulk;
 pub mod callbacks;
+pub mod channels;
 pub mod claim;
 pub mod create;
 pub mod events;
@@ -94,6 +95,8 @@ pub struct Service {
     pub overviews: overview::Overviews,
     /// Stores and reads values with an expiry.
     pub values: values::Values,
+    /// Publishes and reads the messages of channels.
+    pub channels: channels::Channels,
 }
 
 impl Service {
@@ -114,6 +117,7 @@ impl Service {
             callbacks: callbacks::Callbacks::new(parts, shards),
             overviews: overview::Overviews::new(parts, shards),
             values: values::Values::new(parts, shards),
+            channels: channels::Channels::new(parts, shards),
         }
     }
 }

@@ -407,6 +407,11 @@ pub fn delete_values(delete: DeleteValues<'_>) -> Proposal<'_, ()> {
     Proposal::new(Op::DeleteValues(delete), done)
 }
 
+/// Passes a message to the readers of a channel.
+pub fn publish<'a>(tenant: &'a str, channel: &'a str, message: &'a [u8]) -> Proposal<'a, ()> {
+    Proposal::new(Op::Publish { tenant, channel, message }, done)
+}
+
 /// Creates a batch, or adds to it. Only a request with [`AddTasks::recognition`] has an outcome.
 pub fn add_to_batch(request: AddTasks<'_>) -> Proposal<'_, Option<Addition>> {
     Proposal::new(Op::Batch(BatchOp::Add(request)), |outcome| match outcome {

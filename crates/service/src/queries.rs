@@ -8,6 +8,7 @@ use base::{Index, Millis, ScheduleTime};
 use queue::admission::{ShardUsage, Storage};
 use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, Hold, IdlePage, Located, RoomLimit};
 use queue::bulk::Operation;
+use queue::channels::{MessagePage, MessagesOf};
 use queue::history::Terms;
 use queue::op::Claim;
 use queue::outbox::{Dispatch, Mark};
@@ -365,6 +366,14 @@ pub fn policy() -> Question<Policy> {
 pub fn values(of: ValuesOf) -> Question<ValuePage> {
     Question::new(Query::Values(of), |answer| match answer {
         Answer::Values(page) => Some(page),
+        _ => None,
+    })
+}
+
+/// Reads a channel.
+pub fn messages(of: MessagesOf) -> Question<MessagePage> {
+    Question::new(Query::Messages(of), |answer| match answer {
+        Answer::Messages(page) => Some(page),
         _ => None,
     })
 }

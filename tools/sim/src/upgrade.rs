@@ -6,6 +6,7 @@ use base::machine::StateMachine;
 use base::rng::mix_all;
 use base::{Index, ShardId};
 use queue::admission::{Occupant, ShardUsage};
+use queue::channels::MessagesOf;
 use queue::schedules::Declare;
 use queue::{Answer, Op, Query, QueueMachine, codec};
 
@@ -39,7 +40,7 @@ fn declaration(list: u8) -> Op<'static> {
     Op::Declare(Declare { tenant: "t0", owner: "o0", list: [list; 16] })
 }
 
-/// A hash of the list in effect, and of the shard's numbers of live tasks, sessions, batches and bytes of values.
+/// A hash of the list in effect, and of the numbers of live tasks, sessions, batches, bytes of values and messages.
 pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
     let is_in_effect = |list: &u8| {
         let mut bytes = Vec::new();
@@ -51,6 +52,10 @@ pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
     parts.extend(usage.occupants.iter().filter(|(kind, _)| *kind == Occupant::Values).map(|(_, size)| size.disk));
     if let (Answer::BatchDuties(duties), _) = machine.query(&Query::BatchDuties) {
         parts.extend([u64::from(duties.is_current), duties.resident as u64, duties.not_ended as u64]);
+    }
+    let last_message = Query::Messages(MessagesOf { tenant: "".into(), channel: "".into(), after: None });
+    if let (Answer::Messages(page), _) = machine.query(&last_message) {
+        parts.push(page.next);
     }
     mix_all(&parts)
 }

@@ -1,4 +1,4 @@
-//! Writes values. Each has another size, so replicas that differ in a value differ in their stored bytes (I5).
+//! Writes values and messages. Sizes vary, so replicas that differ in a value differ in their stored bytes (I5).
 
 use base::{Millis, ShardId};
 use queue::Op;
@@ -17,6 +17,7 @@ impl World {
         let (lifetime, is_final) = (Millis(1 + self.rng.below(10_000)), self.rng.one_in(3));
         let op = match self.rng.below(6) {
             0 => Op::DeleteValues(DeleteValues { tenant, key, members: Vec::from_iter(member), version_max: u64::MAX }),
+            1 => Op::Publish { tenant, channel: key, message: value },
             _ => Op::PutValue(PutValue { tenant, key, member, weight: 1, value, lifetime, is_final }),
         };
         self.propose_op(n, shard, &op);

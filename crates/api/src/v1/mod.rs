@@ -9,6 +9,7 @@
 //! - A type that borrows is read from a `serde_json::Value`. Members with `skip_deserializing` keep their defaults.
 
 mod batch_requests;
+pub mod channels;
 pub mod cluster;
 pub mod dashboard;
 mod declaration;

@@ -8,6 +8,7 @@ use crate::features::batches::store::Batches;
 use crate::features::batches::update::{BatchUpdate, next_step};
 use crate::features::bulk::BulkOperations;
 use crate::features::callbacks::Callbacks;
+use crate::features::channels::Channels;
 use crate::features::feature::Feature;
 use crate::features::held::HeldTasks;
 use crate::features::outbox::Outbox;
@@ -37,6 +38,7 @@ pub(crate) struct Features {
     pub(crate) owners: Owners,
     pub(crate) held: HeldTasks,
     pub(crate) values: Values,
+    pub(crate) channels: Channels,
     pub(crate) observers: Observers,
 }
 
@@ -53,10 +55,10 @@ pub(crate) struct Observers {
 /// dynamic dispatch. The pattern names every field, so a new feature does not compile until it is listed here.
 macro_rules! for_each_feature {
     ($features:expr, |$feature:ident| $body:expr) => {
-        let Features { bulk, subscriptions, schedules, owners, held, values, observers } = $features;
+        let Features { bulk, subscriptions, schedules, owners, held, values, channels, observers } = $features;
         let Observers { callbacks, batches, outbox } = observers;
         for_each_feature!([bulk, callbacks, subscriptions, schedules, batches, outbox, owners, held] $feature $body);
-        for_each_feature!([values] $feature $body);
+        for_each_feature!([values, channels] $feature $body);
     };
     ([$($each:ident),*] $feature:ident $body:expr) => {
         $(let $feature = $each; $body;)*

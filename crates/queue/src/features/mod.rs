@@ -7,7 +7,7 @@
 //! | feature | receives |
 //! |---|---|
 //! | `owners` | the term and the lease clock |
-//! | `subscriptions`, `outbox`, `values` | the `Context` of the entry |
+//! | `subscriptions`, `outbox`, `values`, `channels` | the `Context` of the entry |
 //! | `batches` | the `Context` and the outbox |
 //! | `held` | [`access::QueueRoom`], to see which queues can take a task |
 //! | `callbacks` | [`access::TaskRecords`], to add to the history of an ended task |
@@ -17,6 +17,7 @@ pub(crate) mod access;
 pub(crate) mod batches;
 pub(crate) mod bulk;
 pub(crate) mod callbacks;
+pub(crate) mod channels;
 pub(crate) mod feature;
 pub(crate) mod held;
 pub(crate) mod list;

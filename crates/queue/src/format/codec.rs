@@ -73,6 +73,7 @@ const SPREAD_IF_NEW: u8 = 61;
 const MIRROR: u8 = 62;
 const PUT_VALUE: u8 = 70;
 const DELETE_VALUES: u8 = 71;
+const PUBLISH: u8 = 72;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -273,6 +274,10 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(DELETE_VALUES);
             delete.encode(bytes);
         }
+        Op::Publish { tenant, channel, message } => {
+            bytes.put_u8(PUBLISH);
+            [tenant.as_bytes(), channel.as_bytes(), message].iter().for_each(|part| bytes.put_bytes(part));
+        }
         Op::Conserve(begins) => bytes.extend([CONSERVE, u8::from(*begins)]),
         Op::SetStorageQuota { tenant, bytes: most } => {
             bytes.put_u8(SET_STORAGE_QUOTA);
@@ -395,6 +400,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         MIRROR => Op::Mirror(Mirror::decode(r)?),
         PUT_VALUE => Op::PutValue(PutValue::decode(r)?),
         DELETE_VALUES => Op::DeleteValues(DeleteValues::decode(r)?),
+        PUBLISH => Op::Publish { tenant: r.text()?, channel: r.text()?, message: r.bytes()? },
         CONSERVE => Op::Conserve(*[false, true].get(usize::from(r.u8()?)).ok_or(Malformed)?),
         SET_STORAGE_QUOTA => Op::SetStorageQuota { tenant: r.text()?, bytes: r.option()? },
         RESET_TIME => Op::ResetTime,

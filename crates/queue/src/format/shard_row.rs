@@ -38,6 +38,8 @@ pub(crate) struct ShardRow {
     /// The last version of a value, and a time before which none expires.
     pub(crate) value_version: u64,
     pub(crate) value_expiry: Option<LeaseTime>,
+    /// The number of the last message of any channel.
+    pub(crate) last_message: u64,
 }
 
 impl ShardRow {
@@ -63,6 +65,7 @@ impl ShardRow {
             row.added_number(self.paging_head.map(u64::from));
             row.added_number(Some(self.value_version).filter(|version| *version > 0));
             row.added_number(self.value_expiry.map(|time| time.0));
+            row.added_number(Some(self.last_message).filter(|number| *number > 0));
         });
     }
 
@@ -91,6 +94,7 @@ impl ShardRow {
                 paging_head: r.added_number()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
                 value_version: r.added_number()?.unwrap_or(0),
                 value_expiry: r.added_number()?.map(LeaseTime),
+                last_message: r.added_number()?.unwrap_or(0),
             })
         })
     }

@@ -167,7 +167,7 @@ pub(crate) const TABLES: &[Table] = &[
             live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
             first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
             conserving INTEGER NULL, forgotten_sessions INTEGER NULL, paging_head INTEGER NULL,
-            value_version INTEGER NULL, value_expiry INTEGER NULL,
+            value_version INTEGER NULL, value_expiry INTEGER NULL, last_message INTEGER NULL,
         },
         indexes: &[],
     },

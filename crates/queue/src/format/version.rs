@@ -81,6 +81,7 @@ impl Op<'_> {
             | Op::Rewrite(_)
             | Op::PutValue(_)
             | Op::DeleteValues(_)
+            | Op::Publish { .. }
             | Op::ForgetSessions { .. } => V0_5,
             Op::SetOwned(owned) => owned.schedules.iter().map(|(_, set)| set.task.since()).fold(V0_5, Version::max),
             Op::Create(create) => create.since(),

@@ -29,7 +29,7 @@ pub(crate) fn answer(
     capacity: &Capacity<'_>,
     query: &Query,
 ) -> (Answer, Option<WaitKey>) {
-    let Features { bulk, subscriptions, schedules, owners, held, values, observers } = features;
+    let Features { bulk, subscriptions, schedules, owners, held, values, channels, observers } = features;
     let Observers { callbacks, batches, outbox } = observers;
     let now = store.clocks().schedule;
     match query {
@@ -151,6 +151,10 @@ pub(crate) fn answer(
         Query::Values(of) => {
             let (page, wait) = values.answer(of, store.clocks().lease);
             (Answer::Values(page), wait)
+        }
+        Query::Messages(of) => {
+            let (page, wait) = channels.answer(of);
+            (Answer::Messages(page), wait)
         }
         Query::Overdue => (Answer::Overdue(store.is_overdue()), None),
         Query::Usage => (Answer::Usage(capacity.usage()), None),

@@ -83,6 +83,7 @@ impl Op<'_> {
             | Op::Declare(_)
             | Op::SetOwned(_)
             | Op::DeleteValues(_)
+            | Op::Publish { .. }
             | Op::ForgetSessions { .. }
             | Op::Batch(_)
             | Op::Outbox(_)

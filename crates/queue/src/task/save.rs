@@ -252,6 +252,7 @@ impl TaskStore {
             paging_head: self.paging_head,
             value_version: 0,
             value_expiry: None,
+            last_message: 0,
         }
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod batch_limits;
 pub(crate) mod batches;
 pub(crate) mod bulk;
 pub(crate) mod callbacks;
+pub(crate) mod channels;
 pub(crate) mod create;
 pub(crate) mod events;
 pub(crate) mod failure;

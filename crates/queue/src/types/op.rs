@@ -215,6 +215,15 @@ pub enum Op<'a> {
     PutValue(PutValue<'a>),
     /// Deletes a value, or members of a set.
     DeleteValues(DeleteValues<'a>),
+    /// Passes a message to the readers of a channel.
+    Publish {
+        /// The tenant.
+        tenant: &'a str,
+        /// The channel.
+        channel: &'a str,
+        /// JSON.
+        message: &'a [u8],
+    },
 }
 
 /// How a worker ends its attempt.
@@ -474,6 +483,7 @@ impl Originator {
             | Op::Declare(_)
             | Op::PutValue(_)
             | Op::DeleteValues(_)
+            | Op::Publish { .. }
             | Op::SetOwned(_) => Actor::Producer,
             Op::Claim(_)
             | Op::Extend { .. }

@@ -9,6 +9,7 @@ use crate::types::admission::{ShardUsage, Storage};
 use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchRow, Hold, IdlePage, Located, RoomLimit};
 use crate::types::bulk::Operation;
 use crate::types::callbacks::{CallbackPage, CallbacksOf};
+use crate::types::channels::{MessagePage, MessagesOf};
 use crate::types::history::Terms;
 use crate::types::id::{LeaseToken, TaskId};
 use crate::types::outbox::{Dispatch, Mark};
@@ -209,6 +210,8 @@ pub enum Query {
     Overdue,
     /// Finds values.
     Values(ValuesOf),
+    /// Reads a channel.
+    Messages(MessagesOf),
     /// Returns what the shard holds.
     Usage,
     /// Returns what a tenant stores, with its quota.
@@ -327,6 +330,8 @@ pub enum Answer {
     Overdue(bool),
     /// Values.
     Values(ValuePage),
+    /// Messages of a channel.
+    Messages(MessagePage),
     /// What the shard holds.
     Usage(ShardUsage),
     /// What a tenant stores.

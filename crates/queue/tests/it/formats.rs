@@ -523,6 +523,7 @@ fn operations() {
         Op::PutValue(PUT),
         Op::PutValue(PutValue { member: Some("m"), weight: -300, is_final: true, ..PUT }),
         Op::DeleteValues(DeleteValues { tenant: "acme", key: "k", members: vec!["m"], version_max: 300 }),
+        Op::Publish { tenant: "acme", channel: "c", message: b"1" },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {

@@ -3,6 +3,7 @@
 mod admission;
 mod batch_steps;
 mod batches;
+mod channels;
 mod deletion;
 mod failures;
 mod figures;

@@ -12,6 +12,7 @@ mod batches;
 mod binding;
 mod bulk;
 mod call;
+mod channels;
 mod charts;
 mod client;
 mod collector;

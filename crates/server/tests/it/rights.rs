@@ -64,6 +64,8 @@ pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Producer, "POST /v1/codeq/values/read"),
     (Producer, "POST /v1/codeq/values/members"),
     (Producer, "POST /v1/codeq/values/delete"),
+    (Producer, "POST /v1/codeq/channels/publish"),
+    (Producer, "POST /v1/codeq/channels/read"),
     (Claim, "POST /v1/codeq/tasks/claim"),
     (Claim, "POST /v1/codeq/tasks/claim/batch"),
     (Heartbeat, "POST /v1/codeq/tasks/{id}/heartbeat"),

@@ -166,7 +166,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             sizes: delivery.operations.iter().map(|item| item.len() as u64).collect(),
         },
         Op::Outbox(OutboxOp::Confirm { by, last }) => Call::Confirm { by: by.0, last: *last },
-        Op::PutValue(_) | Op::DeleteValues(_) => Call::BesideTasks,
+        Op::PutValue(_) | Op::DeleteValues(_) | Op::Publish { .. } => Call::BesideTasks,
         Op::Declare(_) => Call::Declare,
         Op::SetOwned(owned) => Call::Schedule(Box::new(owned.translate(names))),
         Op::ForgetSessions { idle_since, keep } => Call::ForgetSessions { idle_since: idle_since.0, keep: *keep },
