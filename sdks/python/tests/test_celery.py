@@ -36,7 +36,12 @@ class Site:
         url = ";".join(server.url.replace("http", "codeq") for server in servers)
         self.queue, self.folder = f"celery.{uuid4().hex}", folder
         self.settings: dict[str, object] = {"broker_transport": "codeq.celery:Transport", "broker_url": url, "result_backend": url}
-        self.settings |= {"task_default_queue": self.queue, "worker_proc_alive_timeout": LONGEST, **settings}
+        self.settings |= {
+            "task_default_queue": self.queue,
+            "control_exchange": self.queue,
+            "worker_proc_alive_timeout": LONGEST,
+            **settings,
+        }
         self.celery = Celery(set_as_current=False)
         self.celery.conf.update(self.settings)
         self.codeq = Codeq([server.url for server in servers])
@@ -190,6 +195,25 @@ def test_workflows(site: Site) -> None:
         site.celery.AsyncResult(failed.id).get(LONGEST)
 
 
+def test_remote_control_and_events(site: Site) -> None:
+    site.call("echo", 1).delay().get(LONGEST)
+    control, state = site.celery.control, site.celery.events.State()
+    [[queue]] = control.inspect(timeout=LONGEST, limit=1).active_queues().values()
+    assert queue["name"] == site.queue
+    with site.celery.connection() as connection:
+        receiver = site.celery.events.Receiver(connection, handlers={"*": state.event})
+        events = receiver.consume(limit=None, timeout=LONGEST, wakeup=True)
+        next(events)
+        control.enable_events(reply=True, timeout=LONGEST, limit=1)
+        result = site.call("hold", "terminated").delay()
+        next(_ for _ in events if getattr(state.tasks.get(result.id), "state", None) == "STARTED")
+        result.revoke(terminate=True)
+        next(_ for _ in events if state.tasks[result.id].state == "REVOKED")
+        events.close()
+    assert site.ended(result).state != "COMPLETED"
+    assert not [each for each in site.codeq.queues.list() if "pidbox" in each.name or "celeryev" in each.name]
+
+
 def test_beat(site: Site) -> None:
     until(lambda: site.runs().count("tick") > 1, "two runs")
 
@@ -223,6 +247,7 @@ def test_greenlets_that_compute_keep_their_leases(server: Server, tmp_path: Path
         for site, result, worker in started:
             site.release()
             assert (result.get(LONGEST), site.ended(result).attempts, site.runs()) == ("once", 1, ["once"])
+            assert until(site.celery.control.ping, "the worker answers")
             assert site.codeq.wait(site.codeq.create(site.queue, 7).id, LONGEST).state == "FAILED"
             worker.terminate()
             assert worker.wait(LONGEST) == 0

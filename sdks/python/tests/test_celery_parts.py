@@ -6,6 +6,7 @@ import json
 import os
 import pickle
 import socket
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -16,7 +17,7 @@ from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
-from celery import Celery
+from celery import Celery, chord
 from celery.app.task import Context
 from celery.exceptions import ImproperlyConfigured
 from celery.exceptions import TimeoutError as ResultTimeout
@@ -28,6 +29,7 @@ from codeq import Codeq, Refused, Unavailable
 from codeq.celery.backend import CALLBACK_PAUSE, CHORD_LIFETIME_MIN
 from codeq.celery.messages import LABEL_MAX
 from codeq.celery.order import STRATEGIES
+from codeq.celery.revoking import SEARCHES_MAX
 from codeq.celery.settings import Settings
 from codeq.celery.values import KEY_MAX, KEYS_MAX, Stored, Values
 from codeq.worker.claims import CLAIM_MAX, QUEUES_MAX
@@ -114,10 +116,53 @@ def test_routes_and_what_reaches_no_queue(celery: Any, app: Codeq, queue: str) -
     assert task.labels["celery.task"] == "n" * LABEL_MAX
     with pytest.raises(LookupError, match=r"us\.mail"):
         celery.send_task("mail", exchange=topics, routing_key="us.mail")
-    with pytest.raises(NotImplementedError, match="remote control"):
-        celery.control.revoke("1")
     with pytest.raises(Refused, match="payload_too_large"):
         celery.send_task("mail", ["x" * (1 << 20)])
+
+
+def test_each_queue_gets_a_broadcast_once(celery: Any, app: Codeq, queue: str, caplog: pytest.LogCaptureFixture) -> None:
+    exchange, repeated = Exchange(queue, "fanout"), {"id": "1", "payload": {"body": "2"}}
+    with celery.connection() as sender, celery.connection() as first, celery.connection() as second:
+        sender.Producer(exchange=exchange).publish("before the binding")
+        queues = [each.SimpleQueue(Queue(queue, exchange)) for each in (first, second)]
+        sender.Producer(exchange=exchange).publish(b"\xff")
+        for message in (repeated, 7, repeated):
+            app.request("POST", "/v1/codeq/channels/publish", {"channel": queue, "message": message})
+        sender.Producer(exchange=exchange).publish(3)
+        assert [queues[0].get(timeout=LONGEST).payload for _ in range(3)] == [b"\xff", 2, 3]
+        assert [queues[1].get_nowait().payload for _ in range(3)] == [b"\xff", 2, 3]
+        assert "not from kombu" in caplog.text and "may be lost" not in caplog.text
+        for _ in range(5):
+            sender.Producer(exchange=exchange).publish("x" * 750_000)
+        assert queues[1].get_nowait() and "may be lost" in caplog.text
+    assert not list(app.find(queue=queue))
+
+
+def test_revoked_tasks_end_without_a_worker(celery: Any, app: Codeq, queue: str) -> None:
+    kept, single, *many = (celery.send_task("a", countdown=3600) for _ in range(SEARCHES_MAX + 3))
+    stamped = celery.signature("a").stamp(order="7").delay()
+    foreign = celery.AsyncResult(app.create(queue, {"task": "a"}).id)
+    body = chord([celery.signature("a", compression="zlib")], celery.signature("body")).delay()
+    celery.control.revoke(kept.id, destination=["one@worker"])
+    celery.control.revoke([single.id, foreign.id, body.parent[0].id])
+    celery.control.revoke([each.id for each in many])
+    celery.control.revoke_by_stamped_headers({"order": ["7"]})
+    assert {each.state for each in (single, foreign, stamped, *many)} == {"REVOKED"}
+    assert body.state == "FAILURE"
+    assert [task.labels["celery.id"] for task in app.find(queue=queue) if task.state != "CANCELLED"] == [kept.id]
+
+
+def test_a_program_that_takes_only_a_url(servers: Run, server: Server) -> None:
+    script = servers.file("exporter.py", "import celery, sys; celery.Celery(broker=sys.argv[1]).control.ping(timeout=0.01)")
+    subprocess.run([sys.executable, "-m", "codeq.celery", script, url_of(server)], check=True)
+
+
+def test_an_older_server_only_lacks_broadcasts(servers: Run, caplog: pytest.LogCaptureFixture) -> None:
+    with servers.scene("older"):
+        proxy = servers.proxy(servers.server, lambda call: problem(404, "route_not_found") if "channels" in call.path else PASS)
+        with Celery(broker=proxy.url.replace("http", "codeq"), set_as_current=False) as celery:
+            assert celery.control.ping(timeout=0.01) == []
+    assert "until all servers run codeq 0.5" in caplog.text
 
 
 def test_an_unread_reply_expires(server: Server, app: Codeq, queue: str) -> None:

@@ -4,7 +4,8 @@
     broker_url = result_backend = "codeq://localhost:8080"
 
 Reading order: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `holder` (claims and leases), `order`,
-`inbox`, `threads`, `outcomes` (how a Celery task has ended), `backend`, `values`, `chords`, `legacy`.
+`inbox`, `threads`, `outcomes` (how a Celery task has ended), `broadcasts`, `revoking`,
+`backend`, `values`, `chords`, `legacy`.
 """
 
 from celery.signals import celeryd_after_setup, task_received

@@ -84,7 +84,7 @@ class Delivery:
 class Holder:
     """The claims and leases of one channel."""
 
-    def __init__(self, settings: Settings, inbox: Inbox[Delivery | Exception]) -> None:
+    def __init__(self, settings: Settings, inbox: Inbox[Any]) -> None:
         """Starts the thread. `inbox` gets the messages, and the error if claims are refused."""
         self._client, self._settings, self._inbox = settings.worker(), settings, inbox
         self._process = os.getpid()
@@ -253,7 +253,7 @@ class Holder:
             # After a redrive, the error is another one.
             if STARTED in saved and task.attempts > saved[STARTED] and task.error == "LEASE_EXPIRED":
                 raise ValueError("the worker was lost while the task ran; set acks_late to repeat such a task")
-            message = to_message(task, queue, is_redelivered=task.attempts > 1 or RETURNED in saved)
+            message = to_message(task.payload, task.id, queue, is_redelivered=task.attempts > 1 or RETURNED in saved)
         except ValueError as error:
             log.error("task %s fails: %s", task.id, error)
             self._begin(task, self._report(Report(task, error=str(error))))

@@ -18,7 +18,7 @@ from kombu.utils import json as kombu_json
 
 from ..convert import dump
 from ..options import NewTask, TaskOptions
-from ..task import Task, read_time
+from ..task import read_time
 
 Raw = dict[str, Any]
 """A message as the virtual transports of kombu pass it around."""
@@ -45,7 +45,7 @@ def to_task(queue: str, message: Raw, priority: int) -> NewTask:
         for name in headers.keys() & {"argsrepr", "kwargsrepr"}:
             headers[name] = headers[name] and printable(headers[name])
         names = {"celery.task": payload["task"], "celery.id": message["headers"].get("id")}
-        options["labels"] = {name: str(text).encode()[:LABEL_MAX].decode(errors="ignore") for name, text in names.items() if text}
+        options["labels"] = {name: label_of(text) for name, text in names.items() if text}
         if eta := header_time(headers, "eta"):
             options["run_at"] = eta
     elif properties.get("expiration") is not None:
@@ -53,6 +53,11 @@ def to_task(queue: str, message: Raw, priority: int) -> NewTask:
         options["expires_in"] = max(float(properties["expiration"]), 1) / 1000
     payload |= ("task" in payload and _call(message)) or _opaque(message)
     return NewTask(queue_of(queue), payload | {"headers": headers, "properties": properties}, **options)
+
+
+def label_of(value: object) -> str:
+    """Returns the beginning of `value` that fits into a label."""
+    return str(value).encode()[:LABEL_MAX].decode(errors="ignore")
 
 
 def printable(value: object) -> str:
@@ -85,15 +90,14 @@ def _opaque(message: Raw) -> dict[str, Any]:
     return members | {"contentType": message["content-type"], "contentEncoding": message["content-encoding"]}
 
 
-def to_message(task: Task, queue: str, *, is_redelivered: bool) -> Raw:
+def to_message(payload: Any, task_id: str, queue: str, *, is_redelivered: bool) -> Raw:
     """Returns the message of a task from the kombu queue `queue`. Raises `ValueError` if the payload is none."""
-    payload = task.payload
     if not isinstance(payload, dict) or not payload.keys() & {"task", "body", "bodyBase64"}:
         raise ValueError('the payload needs the form {"task": NAME, "args": […], "kwargs": {…}}')
     try:
         headers, properties = kombu_json.loads(json.dumps([payload.get("headers", {}), payload.get("properties", {})]))
         if "task" in payload:
-            headers = {"id": task.id, **headers, "task": payload["task"]}
+            headers = {"id": task_id, **headers, "task": payload["task"]}
         route = properties.get("delivery_info", {"exchange": "", "routing_key": queue})
         properties["delivery_info"] = route | {"redelivered": is_redelivered}
         if "bodyBase64" in payload:

@@ -22,7 +22,7 @@ from .transport import Message
 
 def watch(request: Any, **_: Any) -> None:
     """Receives the signal `task_received`. Leaves the requests of other brokers alone."""
-    if isinstance(request.message, Message):
+    if isinstance(request.message, Message) and request.message.delivery:
         _watch(request, request.message.delivery)
 
 
@@ -31,13 +31,13 @@ def _watch(request: Any, delivery: Delivery) -> None:
     delivery.is_watched = True
 
     def revoked() -> bool:
-        if delivery.held.job.interruption and not request.time_start:
+        if is_revoked := bool(plain.revoked(request)):
+            holder.note(delivery, Report(task, error="the task has expired or is revoked"))
+        elif delivery.held.job.interruption and not request.time_start:
             # The task was cancelled or has lost its lease while it was prefetched. Another worker may have it.
             task_ready(request)
             request.reject(requeue=True)
             return True
-        if is_revoked := bool(plain.revoked(request)):
-            holder.note(delivery, Report(task, error="the task has expired or is revoked"))
         return is_revoked
 
     def acknowledge() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import math
 import time
 from collections.abc import Callable
 from datetime import datetime, timezone
@@ -19,10 +20,12 @@ from ..attempts import Report
 from ..calls import Request, pause
 from ..errors import OutcomeUnknown, Refused, Unavailable
 from ..version import VERSION
+from .broadcasts import Arrival, Channels, Subscription, channel_of, is_broadcast
 from .holder import Delivery, Holder
 from .inbox import Inbox
 from .messages import Raw, header_time, queue_of, to_task
 from .publishing import reply_lifetime, wants_retries
+from .revoking import cancel_revoked
 from .settings import Settings, with_advice
 from .threads import flush_log
 
@@ -30,7 +33,8 @@ from .threads import flush_log
 class Message(virtual.Message):
     """A message with its lease."""
 
-    delivery: Delivery
+    delivery: Delivery | None = None
+    """A broadcast has none."""
 
 
 class Channel(virtual.Channel):
@@ -59,27 +63,33 @@ class Channel(virtual.Channel):
 
     def close(self) -> None:
         """Returns the messages that are not acknowledged."""
+        for queue, _, _ in self._receivers.values():
+            for subscription in self._subscriptions(queue):
+                subscription.stop()
+        self._receivers.clear()
         if self._holder:
             self._holder.close()
         super().close()
 
     # Publishing
 
-    def exchange_declare(self, exchange: str | None = None, type: str = "direct", *args: Any, **options: Any) -> None:
-        """Raises `NotImplementedError` for the type `fanout`, whose messages no other process would get."""
-        if type == "fanout":
-            raise NotImplementedError(
-                f"codeq has no fanout exchanges such as {exchange!r}; broadcasts and remote control (inspect, revoke) do not work"
-            )
-        super().exchange_declare(exchange, type, *args, **options)
-
     def basic_publish(self, message: Raw, exchange: str, routing_key: str, **options: Any) -> None:
-        """Creates a task in each queue of the message. Raises `LookupError` for a Celery task that reaches no queue."""
-        if exchange and "task" in message["headers"]:
+        """Broadcasts the message, or creates a task in each of its queues. Raises `LookupError` for a Celery task without one."""
+        is_routed_task = exchange and "task" in message["headers"]
+        if is_routed_task:
             self._declare_celery_queues(exchange)
-            if not self._lookup(exchange, routing_key):
-                raise LookupError(f"no queue of task_queues is bound to the exchange {exchange!r} with the key {routing_key!r}")
-        super().basic_publish(message, exchange, routing_key, **options)
+        if self._is_broadcast(exchange):
+            self._inplace_augment_message(message, exchange, routing_key)
+            self.connection.broadcasts.publish(channel_of(exchange, routing_key), message)
+            if exchange.endswith(".pidbox"):
+                cancel_revoked(self.connection._with_retries)
+        elif is_routed_task and not self._lookup(exchange, routing_key):
+            raise LookupError(f"no queue of task_queues is bound to the exchange {exchange!r} with the key {routing_key!r}")
+        else:
+            super().basic_publish(message, exchange, routing_key, **options)
+
+    def _is_broadcast(self, exchange: str | None) -> bool:
+        return is_broadcast(exchange, self.typeof(exchange).type) if exchange else False
 
     def _declare_celery_queues(self, exchange: str) -> None:
         """Adds the bindings of the application. With other brokers, a producer can rely on those that workers have declared."""
@@ -103,11 +113,36 @@ class Channel(virtual.Channel):
 
     # Queues
 
+    def queue_bind(self, queue: str, exchange: str | None = None, routing_key: str = "", *args: Any, **options: Any) -> None:
+        """The queue of a broadcast gets the messages from now on."""
+        if exchange and self._is_broadcast(exchange):
+            known, channel = self.connection.subscriptions.setdefault(queue, {}), channel_of(exchange, routing_key)
+            if channel not in known:
+                known[channel] = Subscription(self.connection.broadcasts, channel, queue)
+        super().queue_bind(queue, exchange, routing_key, *args, **options)
+
+    def queue_delete(self, queue: str, *args: Any, **options: Any) -> None:
+        """Deletes the bindings and the messages of a queue."""
+        super().queue_delete(queue, *args, **options)
+        for subscription in self.connection.subscriptions.pop(queue, {}).values():
+            subscription.stop()
+
+    def _subscriptions(self, queue: str) -> list[Subscription]:
+        return list(self.connection.subscriptions.get(queue, {}).values())
+
+    def _has_tasks(self, queue: str) -> bool:
+        """Whether a queue exists at the server. It does unless all its bindings are broadcasts."""
+        return not self._subscriptions(queue) or not all(
+            self._is_broadcast(each.exchange) for each in self.state.queue_bindings(queue)
+        )
+
     def _size(self, queue: str) -> int:
         return self._waiting(queue)[0]
 
     def _waiting(self, queue: str) -> tuple[int, int]:
         """Returns the numbers of ready and of delayed tasks."""
+        if not self._has_tasks(queue):
+            return 0, 0
         try:
             found = self.connection.producer.queues.get(queue_of(queue))
         except Refused as refusal:
@@ -138,19 +173,29 @@ class Channel(virtual.Channel):
     def basic_consume(self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str, **_: Any) -> None:
         """Starts to claim from a queue."""
         self._receivers[consumer_tag] = queue, no_ack, callback
+        for subscription in self._subscriptions(queue):
+            subscription.listen(self.connection.inbox.put)
         self._consume()
 
     def basic_cancel(self, consumer_tag: str) -> None:
         """Stops claiming for a consumer. The messages that it has received keep their leases."""
-        if self._receivers.pop(consumer_tag, None):
+        if receiver := self._receivers.pop(consumer_tag, None):
+            if all(queue != receiver[0] for queue, _, _ in self._receivers.values()):
+                for subscription in self._subscriptions(receiver[0]):
+                    subscription.stop()
             self._consume()
 
     def _consume(self) -> None:
-        self.holder.consume(list(dict.fromkeys(queue for queue, _, _ in self._receivers.values())))
+        queues = list(dict.fromkeys(queue for queue, _, _ in self._receivers.values() if self._has_tasks(queue)))
+        if queues or self._holder:
+            self.holder.consume(queues)
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
         """Returns a message, or `None` if the queue is empty."""
-        delivery = self.holder.get(queue)
+        for subscription in self._subscriptions(queue):
+            if message := self._next_broadcast(subscription):
+                return message
+        delivery = self.holder.get(queue) if self._has_tasks(queue) else None
         return self._open(delivery, no_ack) if delivery else None
 
     def deliver(self, delivery: Delivery) -> None:
@@ -160,6 +205,23 @@ class Channel(virtual.Channel):
                 callback(self._open(delivery, no_ack))
                 return
         self.holder.reject(delivery, requeue=True)
+
+    def deliver_broadcast(self, subscription: Subscription) -> bool:
+        """Passes the next message of a subscription to its consumer, if this channel has both."""
+        for queue, _, callback in self._receivers.values():
+            if subscription in self._subscriptions(queue) and (message := self._next_broadcast(subscription)):
+                callback(message)
+                return True
+        return False
+
+    def _next_broadcast(self, subscription: Subscription) -> Any:
+        """Returns the next message whose routing key matches a binding. It has no lease, so it cannot be returned."""
+        while raw := subscription.take():
+            route = raw["properties"]["delivery_info"]
+            if subscription.queue in self._lookup(route.get("exchange"), route.get("routing_key", "")):
+                raw["properties"]["delivery_tag"] = self._next_delivery_tag()
+                return Message(raw, channel=self)
+        return None
 
     def _open(self, delivery: Delivery, no_ack: bool) -> Any:
         tag = delivery.message["properties"]["delivery_tag"] = self._next_delivery_tag()
@@ -201,8 +263,7 @@ class Transport(virtual.Transport):
     driver_type = driver_name = "codeq"
     can_parse_url = True
     connection_errors = (*virtual.Transport.connection_errors, Unavailable, OutcomeUnknown)
-    # Without `fanout`, a worker starts without remote control.
-    implements = virtual.Transport.implements.extend(asynchronous=True, exchange_type=frozenset(["direct", "topic"]))
+    implements = virtual.Transport.implements.extend(asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"]))
 
     def __init__(self, client: Any, **options: Any) -> None:
         """Reads the settings of the kombu connection `client`. Raises `ImproperlyConfigured`."""
@@ -213,6 +274,9 @@ class Transport(virtual.Transport):
         self._with_retries = self.settings.producer()
         self._without_retries = dataclasses.replace(self.settings, retry_for=0).producer()
         self._hub: Any = None
+        self.broadcasts = Channels(self.settings)
+        self.subscriptions: dict[str, dict[str, Subscription]] = {}
+        """By queue and channel."""
 
     @property
     def producer(self) -> Codeq:
@@ -220,8 +284,8 @@ class Transport(virtual.Transport):
         return self._without_retries if wants_retries() is False else self._with_retries
 
     @functools.cached_property
-    def inbox(self) -> Inbox[Delivery | Exception]:
-        """The claimed messages of all channels."""
+    def inbox(self) -> Inbox[Delivery | Arrival | Exception]:
+        """The messages of all channels."""
         return Inbox()
 
     def driver_version(self) -> str:
@@ -243,6 +307,8 @@ class Transport(virtual.Transport):
         super().close_connection(connection)
         self._with_retries.close()
         self._without_retries.close()
+        self.broadcasts.client.close()
+        self.subscriptions.clear()
         if inbox := self.__dict__.pop("inbox", None):
             if self._hub:
                 self._hub.remove(inbox.socket)
@@ -255,14 +321,18 @@ class Transport(virtual.Transport):
 
     def drain_events(self, connection: Any, timeout: float | None = None) -> None:
         """Delivers one message. Raises `TimeoutError` after `timeout` seconds, and `Refused` if the server refuses claims."""
-        if not self._deliver_next(timeout):
-            raise TimeoutError("timed out")
+        until = time.monotonic() + (math.inf if timeout is None else timeout)
+        while not self._deliver_next(until - time.monotonic()):
+            if time.monotonic() >= until:
+                raise TimeoutError("timed out")
 
     def _deliver_next(self, timeout: float | None) -> bool:
         flush_log()
         item = self.inbox.take(timeout)
         if isinstance(item, Exception):
             raise item
+        if isinstance(item, Arrival):
+            return any(channel.deliver_broadcast(item.subscription) for channel in self.channels)
         for channel in self.channels:
             if item and channel._holder is item.holder:
                 channel.deliver(item)
