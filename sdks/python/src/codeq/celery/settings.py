@@ -21,7 +21,7 @@ SCHEMES = {"codeq": "http", "codeqs": "https"}
 
 @dataclass(frozen=True, kw_only=True)
 class Settings:
-    """The servers, and the options that docs/use/celery.md describes. Times are in seconds."""
+    """The servers, and the options that docs/behaviour/celery.md describes. Times are in seconds."""
 
     endpoints: Sequence[str]
     token: str | Callable[[], str] | None = None
