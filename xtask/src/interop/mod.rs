@@ -3,6 +3,7 @@
 //! The clients are in `xtask/interop`. CI does not run this command: the first build of the Collector takes minutes,
 //! and the test of nginx waits for longer than its default time limits.
 
+mod airflow;
 mod grpc;
 mod nginx;
 mod setup;
@@ -32,6 +33,8 @@ enum Part {
     Grpc,
     /// The configuration in deploy/nginx.
     Nginx,
+    /// Apache Airflow and Flower on Celery, while nodes are killed and frozen.
+    Airflow,
 }
 
 /// Runs the chosen parts.
@@ -48,6 +51,7 @@ pub(crate) fn run(args: &InteropArgs) -> Result<()> {
             Part::Traces => traces::check(&setup).context("traces")?,
             Part::Grpc => grpc::check(&setup).context("gRPC tools")?,
             Part::Nginx => nginx::check(&setup).context("nginx")?,
+            Part::Airflow => airflow::check(&setup).context("Airflow")?,
         }
     }
     Ok(())
