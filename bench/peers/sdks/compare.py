@@ -97,6 +97,8 @@ def parse_options() -> argparse.Namespace:
 
 def measure(library: Library, server: Server, folder: Path, creates: int) -> Figures:
     """Measures the producer, fills the queue, and measures the worker."""
+    if library.whole_mode:
+        return measure_whole(library, server, folder)
     with start_program(library, "create", server, folder) as producer:
 
         def create(count: int) -> None:
@@ -132,6 +134,24 @@ def measure(library: Library, server: Server, folder: Path, creates: int) -> Fig
     if first > total - library.warm_up or first == last:
         raise Failure(f"the worker of {library.name} went from {total} to {first} to {last} tasks, which gives no rate")
     return Figures((first - last) / (ended - begun), (after - before) / (first - last), per_create)
+
+
+def measure_whole(library: Library, server: Server, folder: Path) -> Figures:
+    """Measures the time from the first creation to the last result, while the worker runs."""
+    with (
+        start_program(library, "work", server, folder) as worker,
+        start_program(library, library.whole_mode, server, folder) as client,
+    ):
+
+        def run(count: int) -> tuple[float, float, float]:
+            assert client.stdin and client.stdout
+            print(count, file=client.stdin, flush=True)
+            if not (seconds := client.stdout.readline()):
+                raise Failure(f"the producer of {library.name} has ended")
+            return float(seconds), processor_time(worker.pid), processor_time(client.pid)
+
+        (_, *before), (seconds, *after) = run(library.warm_up), run(library.backlog)
+    return Figures(library.backlog / seconds, *((end - start) / library.backlog for start, end in zip(before, after, strict=True)))
 
 
 @contextmanager

@@ -25,6 +25,8 @@ class Library:
     """Commands of Redis whose sum is the number of unfinished tasks. Empty for codeq."""
     rivals: tuple[str, ...] = ()
     """Names of the libraries with which the table compares this one."""
+    whole_mode: str = ""
+    """A mode that creates tasks and waits for their results. With it, the measurement includes all of that."""
 
 
 BULLMQ_COUNTS = ("LLEN bull:bench:wait", "LLEN bull:bench:active")
@@ -63,11 +65,17 @@ LIBRARIES = [
             command=f"venv/bin/python with_celery.py {argument}",
             # The measurement of the producer creates the whole backlog, in Celery's format.
             warm_up=200,
-            backlog=1_800,
+            backlog=5_000 if mode == "chord" else 1_800,
             redis_counts=CELERY_COUNTS if broker == "Redis" else (),
             rivals=() if broker == "Redis" else (f"Celery on Redis{title}",),
+            whole_mode=mode,
         )
-        for title, argument in (("", ""), (", results", "results"))
+        for title, argument, mode in (
+            ("", "", ""),
+            (", results", "results", ""),
+            (", calls", "results", "calls"),
+            (", chord", "results", "chord"),
+        )
         for broker in ("codeq", "Redis")
     ),
     Library(
