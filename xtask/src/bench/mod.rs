@@ -56,6 +56,8 @@ enum Section {
     /// Compare codeq with Redis, beanstalkd, NATS and RabbitMQ, on one node and on three. Installs them if they are
     /// missing.
     Peers,
+    /// Measure only the three ratios of that comparison.
+    Ratios,
     /// Measure how long writes pause when the leader is killed or stopped.
     Failover,
     /// Measure three nodes of which the leader has a slow disk, and three with slow disks.
@@ -132,6 +134,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
         let bench = Bench { codeq: codeq.clone(), folder: Folder::new("bench")?, quick: args.quick };
         let table = match section {
             Section::Peers => peers::peers(&bench)?,
+            Section::Ratios => peers::ratios(&bench)?,
             Section::Failover => failover::failover(&bench)?,
             Section::SlowDisks => slow_disks::slow_disks(&bench)?,
             Section::Memory => memory::memory(&bench, args.earlier.as_deref())?,

@@ -109,17 +109,22 @@ struct WaitingRun {
 #[derive(Default)]
 struct Runs(BTreeMap<(String, u8), Vec<Run>>);
 
-/// Runs all systems in turn, on one node and on three, so that a change in the machine's speed affects all of them.
-pub(super) fn peers(bench: &Bench) -> Result<String> {
-    install(NEEDS)?;
+/// Returns the number of rounds, and the seconds of a run.
+fn length(bench: &Bench) -> (usize, u32) {
+    if bench.quick { (1, 1) } else { (ROUNDS, SECONDS) }
+}
+
+/// Runs systems in turn, on one node and on three, so that a change in the machine's speed affects all of them. Returns
+/// the time of a sync too, in milliseconds.
+fn measure(bench: &Bench, is_chosen: fn(&str, u8) -> bool) -> Result<(Runs, f64)> {
     let folder = build(bench)?;
-    let (rounds, seconds) = if bench.quick { (1, 1) } else { (ROUNDS, SECONDS) };
+    let (rounds, seconds) = length(bench);
     let mut runs = Runs::default();
     let mut fsyncs = Vec::new();
     for round in 1..=rounds {
         for nodes in [1, 3] {
             note(&format!("peers: round {round}, {nodes} node(s)"));
-            let chosen = SYSTEMS.iter().filter(|system| system.nodes.contains(&nodes));
+            let chosen = SYSTEMS.iter().filter(|system| system.nodes.contains(&nodes) && is_chosen(system.name, nodes));
             let names: Vec<&str> = chosen.map(|system| system.name).collect();
             let mut command = Command::new(folder.join("peers"));
             command.args(["--json", "--rounds=1", &format!("--nodes={nodes}"), &format!("--seconds={seconds}")]);
@@ -129,13 +134,28 @@ pub(super) fn peers(bench: &Bench) -> Result<String> {
             runs.add(nodes, report)?;
         }
     }
+    Ok((runs, median(fsyncs)))
+}
+
+/// Runs only the systems of [`RATIOS`].
+pub(super) fn ratios(bench: &Bench) -> Result<String> {
+    install(&NEEDS[..2])?;
+    let (runs, _) = measure(bench, |name, nodes| {
+        RATIOS.iter().any(|&(ours, theirs, of_nodes, _)| of_nodes == nodes && [ours, theirs].contains(&name))
+    })?;
+    Ok(format!("### Ratios to other task queues\n\n{}", runs.ratios()?))
+}
+
+/// Runs all systems.
+pub(super) fn peers(bench: &Bench) -> Result<String> {
+    install(NEEDS)?;
+    let ((rounds, seconds), (runs, fsync_ms)) = (length(bench), measure(bench, |_, _| true)?);
     Ok(format!(
         "### Other task queues\n\n\
-         Cycles per second: medians of {rounds} runs of {seconds} s. A sync takes {:.2} ms.\n{}.\n\n{}\n{}\n\
+         Cycles per second: medians of {rounds} runs of {seconds} s. A sync takes {fsync_ms:.2} ms.\n{}.\n\n{}\n{}\n\
          ### The cost of three nodes\n\n\
          The same runs. The three nodes share the cores and the disk, and have no network between them.\n\
          The time to create is the median wait of a producer under this full load.\n\n{}",
-        median(fsyncs),
         versions(bench, &VERSIONS)?,
         runs.comparison()?,
         runs.ratios()?,
