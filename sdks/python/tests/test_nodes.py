@@ -9,7 +9,7 @@ import time
 import pytest
 
 from codeq import Codeq, OutcomeUnknown, Unavailable
-from codeq.calls import Answer, Attempt, Missed
+from codeq.calls import Answer, Attempt, Missed, Request
 from codeq.http import Http
 from codeq.http.connection import Connection, Origin
 from codeq.http.waiting import Ready
@@ -54,6 +54,18 @@ def test_clients_probe_and_share_the_preferred_node(monkeypatch: pytest.MonkeyPa
     assert cluster.call(app) == "b? b"
     cluster.delays["b"] = math.inf
     assert cluster.call(app) == "b c? c"
+
+
+def test_an_interrupted_call_ends_the_trust_in_its_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("codeq.calls.time.monotonic", lambda: 0)
+    cluster = Cluster(a=0, b=0)
+    app = cluster.client()
+    assert cluster.call(app) == "a? a"
+    cluster.delays["a"] = math.inf
+    interrupted = app._calls.call(Request("GET", "/"))
+    next(interrupted)
+    interrupted.close()
+    assert cluster.call(app) == "a? b? b"
 
 
 def test_a_slow_node_keeps_its_chance_and_a_silent_cluster_gets_no_request() -> None:

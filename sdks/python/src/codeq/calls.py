@@ -234,7 +234,13 @@ class Calls:
     def _attempt(self, place: int, request: Request, timeout: float) -> Flow[Answer | Missed]:
         if request.is_withdrawn():
             return Missed("the request is withdrawn", was_sent=False)
-        reply = yield Attempt(self.endpoints[place], request, timeout)
+        try:
+            reply = yield Attempt(self.endpoints[place], request, timeout)
+        except GeneratorExit:
+            # A caller with a short time limit of its own, such as Airflow, would spend all its tries on a frozen server.
+            if not request.wait:
+                self._trusted_until[place] = -math.inf
+            raise
         assert reply
         if isinstance(reply, Answer):
             self._trusted_until[place] = time.monotonic() + TRUST
