@@ -56,6 +56,9 @@ class Airflow:
         self._start("scheduler", "airflow scheduler --skip-serve-logs")
         self._token = until(lambda: get(self._api, "/auth/token"), "the API server answers")["access_token"]
         until(lambda: WORKER in get(self._flower, "/api/workers?refresh=1"), "Flower shows the worker")
+        until(
+            lambda: "broker_url" in get(self._flower, "/api/workers?refresh=1")[WORKER].get("conf", ()), "Flower shows its settings"
+        )
         # Flower does the same every few seconds, which could be after the first task.
         self._celery("control enable_events")
 
