@@ -276,6 +276,18 @@ def test_a_full_server_drains(servers: Run, tmp_path: Path) -> None:
             until(lambda: [task.state for task in site.codeq.find()] == ["COMPLETED"] * 20, "there is no other task")
 
 
+def test_a_worker_stops_during_an_outage(servers: Run, tmp_path: Path) -> None:
+    with servers.scene("outage"):
+        server = servers.own_server()
+        site = Site([server], tmp_path)
+        with site.worker("--pool=solo") as worker:
+            site.ended(site.call("echo", 1).delay())
+            server.kill()
+            until(lambda: "no heartbeats" in (tmp_path / "log").read_text(), "a heartbeat fails")
+            worker.terminate()
+            assert worker.wait(LONGEST) == 0
+
+
 def test_a_lost_worker_repeats_only_late_acknowledgements(server: Server, tmp_path: Path) -> None:
     site = Site([server], tmp_path, broker_transport_options={"lease": LEASE})
     early, late, prefetched = (site.call(name, name).delay() for name in ("hold", "hold_late", "note"))

@@ -18,8 +18,9 @@ from celery._state import _get_active_apps
 
 from ..calls import pause, post
 from ..convert import dump
-from ..errors import Error, Refused
+from ..errors import Error, OutcomeUnknown, Refused, Unavailable
 from .messages import Raw, to_message, to_task
+from .publishing import caller
 from .settings import Settings, with_advice
 from .values import shortened
 
@@ -55,17 +56,28 @@ class Channels:
         """Uses the producer's token."""
         self.client = settings.producer()
         self.client._calls.timeout = ANSWER_MAX
-        self._has_warned = False
+        self._has_warned = self._is_outage = False
 
     def publish(self, channel: str, message: Raw) -> None:
         """Publishes a message with an id, by which readers recognise a repeated request."""
-        self.call("publish", channel=channel, message={"id": secrets.token_hex(8), "payload": to_task(channel, message, 0).payload})
+        # Celery would repeat a heartbeat without end, and meanwhile neither enforce time limits nor stop.
+        is_heartbeat = bool(caller("celery.worker.heartbeat", "_send"))
+        content = {"id": secrets.token_hex(8), "payload": to_task(channel, message, 0).payload}
+        try:
+            self.call("publish", 0 if is_heartbeat else None, channel=channel, message=content)
+            self._is_outage = False
+        except (Unavailable, OutcomeUnknown) as error:
+            if not is_heartbeat:
+                raise
+            if not self._is_outage:
+                log.warning("monitors get no heartbeats until a server accepts them again: %s", error)
+            self._is_outage = True
 
-    def call(self, route: str, **fields: Any) -> dict[str, Any]:
+    def call(self, route: str, retry_for: float | None = None, **fields: Any) -> dict[str, Any]:
         """Returns the members of the response, if there are any."""
         request = post(f"channels/{route}", dump(fields), wait=fields.get("waitSeconds", 0), final_codes=TOO_OLD)
         try:
-            answer = self.client._transport.drive(self.client._calls.call(request))
+            answer = self.client._transport.drive(self.client._calls.call(request, retry_for))
         except Refused as refusal:
             if refusal.code not in TOO_OLD or "task" in fields.get("message", {}).get("payload", ()):
                 raise with_advice(refusal, "token") from None
