@@ -22,6 +22,7 @@ from harness import IS_TIMED, LONGEST, Run, Server, until
 from kombu.exceptions import OperationalError
 
 from codeq import Codeq, Task
+from codeq.celery.scheduled import REPLY_BYTES_MAX
 
 TESTS = Path(__file__).parent
 LEASE = 3 if IS_TIMED else 12
@@ -177,6 +178,11 @@ def test_an_eta_waits_in_the_server(site: Site) -> None:
     result = site.call("echo", 1, eta=eta).delay()
     [task] = site.tasks(result)
     assert (task.state, task.run_at, result.state) == ("DELAYED", eta, "PENDING")
+    site.call("echo", "x" * REPLY_BYTES_MAX, eta=eta + timedelta(days=1)).delay()
+    site.call("echo", 1).delay().get(LONGEST)
+    [[shown]] = site.celery.control.inspect(timeout=LONGEST, limit=1).scheduled().values()
+    assert (shown["eta"], shown["request"]["id"], shown["request"]["args"]) == (eta.isoformat(), result.id, [1])
+    assert "shows only 1 tasks" in (site.folder / "log").read_text()
 
 
 def test_workflows(site: Site) -> None:

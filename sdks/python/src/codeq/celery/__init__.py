@@ -5,7 +5,7 @@
 
 Reading order: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `holder` (claims and leases), `order`,
 `inbox`, `threads`, `outcomes` (how a Celery task has ended), `broadcasts`, `revoking`,
-`backend`, `values`, `chords`, `legacy`.
+`scheduled`, `backend`, `values`, `chords`, `legacy`.
 """
 
 from celery.signals import celeryd_after_setup, task_received
@@ -14,6 +14,7 @@ from kombu.transport import TRANSPORT_ALIASES
 from .backend import Backend
 from .identity import note_worker
 from .outcomes import watch
+from .scheduled import extend_command
 from .settings import SCHEMES
 from .transport import Transport
 
@@ -23,3 +24,4 @@ __all__ = ["Backend", "Transport"]
 TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, "codeq.celery:Transport"))
 task_received.connect(watch)
 celeryd_after_setup.connect(note_worker)
+extend_command()
