@@ -136,11 +136,13 @@ mod tests {
     }
 
     /// Goal: no route that changes a tenant or the cluster escapes the audit trail, except those that create tasks or
-    /// work on them. No route without a token takes a large body.
+    /// work on them, and those that Celery calls for each task. No route without a token takes a large body.
     #[test]
     fn every_administrative_change_is_audited() {
         for Route { method, action, id, audited, has_large_body, .. } in ALL.iter() {
-            let is_ordinary = matches!(action, Action::Open | Action::Create) || action.is_work();
+            let of_celery = ["putValue", "readValues", "readMembers", "deleteValues", "publishMessage", "readChannel"];
+            let is_ordinary =
+                matches!(action, Action::Open | Action::Create) || action.is_work() || of_celery.contains(id);
             let is_change = *method != Method::GET && !is_ordinary && !["createBatch", "addBatchTasks"].contains(id);
             assert_eq!(audited.is_some(), is_change || id.starts_with("download"), "{id}");
             assert!(!has_large_body || *action != Action::Open, "{id}");
