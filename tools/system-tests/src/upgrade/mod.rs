@@ -158,9 +158,11 @@ fn behind(nodes: &mut Nodes<'_>, release: Release) -> Result<()> {
     nodes.outrun(2, 0)?;
     nodes.catch_up(0, Version::New)?;
     nodes.upgrade(1)?;
+    // A leader that sees a member fall behind keeps the log for it on disk, so another one takes over after the stop.
+    nodes.lead(0)?;
+    nodes.stop(2)?;
     // The node that is asked must learn from the leader who is behind.
     nodes.lead(1)?;
-    nodes.stop(2)?;
     nodes.outrun(1, 2)?;
     if release.reads_new_data() {
         nodes.catch_up(2, Version::Old)?;
