@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::problem::Warning;
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
-use schemars::transform::RecursiveTransform;
+use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Map, Value, json};
 
 use crate::route::Schema;
@@ -22,7 +22,10 @@ impl Schemas {
     pub(super) fn new() -> Schemas {
         let mut settings = SchemaSettings::draft2020_12();
         settings.definitions_path = "/components/schemas".into();
-        let settings = settings.with_transform(RecursiveTransform(tidy));
+        // Typed readers expect each schema to be an object: `{}` instead of `true` for any value.
+        let mut as_objects = ReplaceBoolSchemas::default();
+        as_objects.skip_additional_properties = true;
+        let settings = settings.with_transform(as_objects).with_transform(RecursiveTransform(tidy));
         let requests = settings.clone().for_deserialize();
         let responses = settings.for_serialize().with_transform(RecursiveTransform(forbid_null_where_omitted));
         Schemas {
@@ -119,5 +122,28 @@ fn forbid_null(schema: &mut Map<String, Value>) {
     {
         schema.extend(value.clone());
         schema.remove("anyOf");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: the schema of any value is an object, and unknown members stay forbidden by `false`.
+    #[test]
+    fn any_value_has_an_object_as_its_schema() {
+        #[derive(schemars::JsonSchema, serde::Serialize)]
+        #[schemars(deny_unknown_fields)]
+        struct Anything {
+            one: Value,
+            many: Vec<Value>,
+        }
+        for add in [Schemas::request, Schemas::response] {
+            let mut schemas = Schemas::new();
+            add(&mut schemas, SchemaGenerator::subschema_for::<Anything>);
+            let schema = &schemas.finish()["Anything"];
+            assert_eq!(schema["properties"], json!({"one": {}, "many": {"type": "array", "items": {}}}));
+            assert_eq!(schema["additionalProperties"], false);
+        }
     }
 }
