@@ -1,6 +1,7 @@
 //! Performs operators' actions on the leader of the group that they concern.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::machine::StateMachine;
@@ -35,6 +36,12 @@ const RESTORE_MAX: Duration = Duration::from_secs(60);
 /// The voters of each group.
 pub(crate) fn voters(status: &NodeStatus) -> Vec<(ShardId, Vec<u64>)> {
     status.voters.iter().map(|(group, voters)| (*group, voters.clone())).collect()
+}
+
+/// Whether the voters of every group satisfy `is_so`, and decide alone. A joint configuration already lists the new
+/// voters, but also needs a quorum of the former ones.
+fn has_settled<S: StateMachine>(state: &State<S>, status: &NodeStatus, is_so: impl Fn(&[u64]) -> bool) -> bool {
+    !state.published.is_joint.load(Ordering::Acquire) && status.voters.values().all(|voters| is_so(voters))
 }
 
 pub(crate) fn find(members: &Members, text: &str) -> Option<Member> {
@@ -126,10 +133,10 @@ async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
                 .await;
         }
     }
-    let is_out = |status: &NodeStatus| voters(status).iter().all(|(_, voters)| !voters.contains(&id));
+    let is_out = |status: &NodeStatus| has_settled(state, status, |voters| !voters.contains(&id));
     // Every group first demotes the member. A removed member is no longer listened to, and a group of two needs its
     // vote to continue.
-    if !is_out(&state.published.status.borrow()) {
+    if state.published.status.borrow().voters.values().any(|voters| voters.contains(&id)) {
         change(state, MemberChange::AddLearner(id)).await?;
         if !wait_until(state, CHANGE_MAX, is_out).await && !force {
             return Err(Refused::Busy);
@@ -169,7 +176,7 @@ async fn demote<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
         return Err(Refused::NoLeader);
     }
     let position = change(state, MemberChange::AddLearner(id)).await?;
-    let is_out = |status: &NodeStatus| voters(status).iter().all(|(_, voters)| !voters.contains(&id));
+    let is_out = |status: &NodeStatus| has_settled(state, status, |voters| !voters.contains(&id));
     let followed = wait_until(state, CHANGE_MAX, is_out).await;
     let rest = if followed { "" } else { "; some shards have not applied the change yet" };
     let note = format!("demoted {name}; it does not vote until it is promoted: {numbers}{rest}");
@@ -193,7 +200,7 @@ async fn promote<S: StateMachine>(state: &Arc<State<S>>, text: &str) -> Result<D
         // It is an ordinary learner again, which becomes a voter when it has caught up.
         position = Some(change(state, MemberChange::AddLearner(id)).await?);
     }
-    let is_in = |status: &NodeStatus| voters(status).iter().all(|(_, voters)| voters.contains(&id));
+    let is_in = |status: &NodeStatus| has_settled(state, status, |voters| voters.contains(&id));
     let votes = wait_until(state, ADMISSION_MAX, is_in).await;
     let how = if votes { "is a voter now" } else { "becomes a voter when it has caught up" };
     Ok(Done { position, ..done(state, RECORDS, format!("{name} {how}: {numbers}")) })
@@ -265,7 +272,7 @@ async fn replace<S: StateMachine>(state: &Arc<State<S>>, text: &str, address: &s
     }
     let position = change(state, MemberChange::AddSuccessor { id: newcomer.id, of: old.id }).await?;
     let is_swapped = |status: &NodeStatus| {
-        voters(status).iter().all(|(_, voters)| voters.contains(&newcomer.id) && !voters.contains(&old.id))
+        has_settled(state, status, |voters| voters.contains(&newcomer.id) && !voters.contains(&old.id))
     };
     let swapped = wait_until(state, ADMISSION_MAX, is_swapped).await;
     let how = if swapped { "has replaced" } else { "is catching up and will then replace" };

@@ -730,6 +730,8 @@ impl<S: StateMachine> Driver<S> {
         let at = self.state.clock.now().mono;
         *self.state.published.shards_behind.lock() = self.node.runner.replica.shards_behind();
         *self.state.published.shards_contested.lock() = self.node.runner.replica.shards_contested();
+        let is_joint = shards.iter().any(|of| self.node.runner.replica.members(of.shard).configuration.is_changing());
+        self.state.published.is_joint.store(is_joint, Ordering::Release);
         self.state.published.status.send_replace(NodeStatus {
             stage,
             shards,

@@ -1,6 +1,7 @@
 //! What the loop publishes about its replica for the other threads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 
 use base::{Mono, ShardId};
 use parking_lot::Mutex;
@@ -17,6 +18,8 @@ pub(crate) struct PublishedState {
     pub(crate) followers_behind: Mutex<BTreeSet<(u64, ShardId)>>,
     /// The shards in which this node claims no leader's lease yet. Set before the status that it belongs to.
     pub(crate) shards_contested: Mutex<BTreeSet<ShardId>>,
+    /// Whether a group is in a joint configuration. Set before the status that it belongs to.
+    pub(crate) is_joint: AtomicBool,
     /// The recorded elections of the groups, as of the last entry applied here.
     pub(crate) elections: Mutex<BTreeMap<ShardId, Elections>>,
 }
@@ -28,6 +31,7 @@ impl PublishedState {
             shards_behind: Mutex::default(),
             followers_behind: Mutex::default(),
             shards_contested: Mutex::default(),
+            is_joint: AtomicBool::new(false),
             elections: Mutex::default(),
         }
     }

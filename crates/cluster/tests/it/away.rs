@@ -25,6 +25,7 @@ async fn who_was_away_follows_a_leader_that_it_does_not_know() {
     };
     let newcomer = three.start_another(config);
     three.node(other).replace(NAMES[old], &addr.to_string()).await.expect("two of three are there");
+    assert!(!three.node(other).members().configuration.is_changing(), "the quorum no longer needs the old member");
     three.stop(old).await;
     let node = three.node(other).clone();
     let votes = || node.members().configuration.voters.contains(&newcomer.handle().id());
