@@ -16,7 +16,7 @@ from typing import Any
 from uuid import uuid4
 
 import pytest
-from celery import Celery, chord, group
+from celery import Celery, chain, chord, group
 from celery.exceptions import ChordError, NotRegistered, TaskRevokedError
 from harness import IS_TIMED, LONGEST, Run, Server, until
 from kombu.exceptions import OperationalError
@@ -199,6 +199,26 @@ def test_workflows(site: Site) -> None:
     failed = chord([site.call("echo", 1), site.call("divide", 1, 0)], site.call("echo"), app=site.celery).delay()
     with pytest.raises(ChordError, match="ZeroDivisionError"):
         site.celery.AsyncResult(failed.id).get(LONGEST)
+
+
+def test_a_chord_waits_for_all_tasks_beside_a_nested_group(server: Server, tmp_path: Path) -> None:
+    """The worker has one slot, so no task can end while a chord is joined too early."""
+    site = Site([server], tmp_path)
+
+    def echo(*value: object) -> Any:
+        return site.call("echo", *value)
+
+    def pair(*value: object) -> Any:
+        return group(echo(*value), echo(*value), app=site.celery)
+
+    def joined(*header: Any) -> Any:
+        return chord(header, echo(), app=site.celery).delay().get(LONGEST)
+
+    with site.worker("--pool=solo"):
+        assert joined(echo(1), echo(2) | pair()) == [1, [2, 2]]
+        assert joined(echo(1) | pair(), echo(2) | pair()) == [[1, 1], [2, 2]]
+        assert joined(echo(1), chord([echo(2)], pair(), app=site.celery)) == [1, [[2], [2]]]
+        assert joined(chain(pair(1), app=site.celery), echo(2), chain(pair(3), app=site.celery)) == [[1, 1], 2, [3, 3]]
 
 
 def test_remote_control_and_events(site: Site) -> None:

@@ -8,6 +8,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
+from uuid import uuid4
 
 from celery import states
 from celery.backends.base import KeyValueStoreBackend
@@ -20,6 +21,7 @@ from kombu.utils.url import maybe_sanitize_url
 from ..errors import OutcomeUnknown, Unavailable
 from .chords import COMPLETE, Chord, Part
 from .legacy import Legacy
+from .publishing import nested_group
 from .settings import Settings
 from .values import Stored, Value, Values
 
@@ -166,6 +168,11 @@ class Backend(KeyValueStoreBackend):
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         """Stores the number of tasks in the header."""
+        # Before Celery 5.7, a nested group reports its size under the id of the header, which counts its tasks too. A group that
+        # a task adds later has an id of its own. The header is known by the group's options, or else by its saved shape.
+        nested = nested_group()
+        if nested is not None and (nested.options.get("group_id") == group_id or self.restore_group(group_id, cache=False)):
+            return
         self._chord(group_id, self._values).open(chord_size)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
@@ -196,6 +203,7 @@ class Backend(KeyValueStoreBackend):
     def _join(self, group_id: str, parts: list[Part]) -> Any:
         """Returns the argument of the body. Raises if a task has failed."""
         if header := self.restore_group(group_id, cache=False):
+            _rename_nested_groups(header)
             with allow_join_result():
                 return header.join_native(timeout=self.app.conf.result_chord_join_timeout)
         results = [
@@ -217,3 +225,11 @@ class Backend(KeyValueStoreBackend):
             self.expires and max(self.expires, CHORD_LIFETIME_MIN) if own is None else self.prepare_expires(own)
         )
         return lifetime
+
+
+def _rename_nested_groups(group: Any) -> None:
+    """Gives each nested group an id of its own, because a join places results by their ids."""
+    for each in group.results:
+        if isinstance(each, GroupResult):
+            each.id = str(uuid4())
+            _rename_nested_groups(each)

@@ -23,6 +23,12 @@ def reply_lifetime() -> float | None:
     return getattr(caller("celery.backends.rpc", "store_result").get("self"), "expires", None)
 
 
+def nested_group() -> Any:
+    """Returns the group that Celery publishes, such as the end of a chain, or `None` if it is itself the header of a chord."""
+    group = caller("celery.canvas", "_apply_tasks").get("self")
+    return None if group is caller("celery.canvas", "run").get("header") else group
+
+
 def caller(module: str, function: str) -> dict[str, Any]:
     """Returns the variables of the innermost call of a function, or none if the stack does not contain it."""
     frame = inspect.currentframe()
