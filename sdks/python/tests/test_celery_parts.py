@@ -152,6 +152,12 @@ def test_revoked_tasks_end_without_a_worker(celery: Any, app: Codeq, queue: str)
     assert [task.labels["celery.id"] for task in app.find(queue=queue) if task.state != "CANCELLED"] == [kept.id]
 
 
+def test_an_id_need_not_be_a_valid_label(celery: Any) -> None:
+    revoked, kept = (celery.send_task("a", task_id=task_id) for task_id in ("line\n", "line\x85"))
+    celery.control.revoke([revoked.id, ""])
+    assert (revoked.state, kept.state) == ("REVOKED", "PENDING")
+
+
 def test_a_program_that_takes_only_a_url(servers: Run, server: Server) -> None:
     script = servers.file("exporter.py", "import celery, sys; celery.Celery(broker=sys.argv[1]).control.ping(timeout=0.01)")
     subprocess.run([sys.executable, "-m", "codeq.celery", script, url_of(server)], check=True)

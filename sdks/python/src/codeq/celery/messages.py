@@ -56,8 +56,8 @@ def to_task(queue: str, message: Raw, priority: int) -> NewTask:
 
 
 def label_of(value: object) -> str:
-    """Returns the beginning of `value` that fits into a label."""
-    return str(value).encode()[:LABEL_MAX].decode(errors="ignore")
+    """Returns the beginning of `value` that fits into a label, with `?` for each control character."""
+    return re.sub("[\x00-\x1f\x7f-\x9f]", "?", str(value)).encode()[:LABEL_MAX].decode(errors="ignore")
 
 
 def printable(value: object) -> str:

@@ -39,6 +39,7 @@ def cancel_revoked(client: Codeq) -> None:
 
 
 def _with_ids(client: Codeq, ids: set[str]) -> Iterator[Task]:
+    ids = ids - {""}
     labels = set(map(label_of, ids))
     if len(labels) > SEARCHES_MAX:
         found = {task.id for task in client.find(state=LIVE) if task.labels.get("celery.id", task.id) in labels}
