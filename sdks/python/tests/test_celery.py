@@ -22,7 +22,9 @@ from harness import IS_TIMED, LONGEST, Run, Server, until
 from kombu.exceptions import OperationalError
 
 from codeq import Codeq, Task
+from codeq.celery.outcomes import RESULT_MAX
 from codeq.celery.scheduled import REPLY_BYTES_MAX
+from codeq.convert import dump
 
 TESTS = Path(__file__).parent
 LEASE = 3 if IS_TIMED else 12
@@ -134,6 +136,11 @@ def test_calls_and_failures_are_readable(site: Site) -> None:
 @pytest.mark.parametrize("value", [[Decimal("1.50"), datetime(2026, 1, 2), 2**70, b"\xff", "é"], float("inf"), "\udc80"])
 def test_values_arrive_unchanged(site: Site, options: dict[str, str], value: object) -> None:
     assert site.call("echo", value, **options).delay().get(LONGEST) == value
+
+
+def test_a_completion_needs_no_spare_space(site: Site) -> None:
+    shown = site.ended(site.call("echo", 'é"' * RESULT_MAX).delay()).result
+    assert RESULT_MAX / 2 < len(dump(shown)) <= RESULT_MAX
 
 
 def test_a_retry_is_a_new_task(site: Site) -> None:

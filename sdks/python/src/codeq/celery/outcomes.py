@@ -19,6 +19,9 @@ from .holder import Delivery
 from .messages import printable
 from .transport import Message
 
+RESULT_MAX = 256
+"""Size in bytes of a result that the server accepts even with a full disk."""
+
 
 def watch(request: Any, **_: Any) -> None:
     """Receives the signal `task_received`. Leaves the requests of other brokers alone."""
@@ -48,7 +51,7 @@ def _watch(request: Any, delivery: Delivery) -> None:
     def on_success(outcome: tuple[bool, Any, float], **options: Any) -> Any:
         has_failed, shown, _ = outcome
         if not has_failed:
-            holder.note(delivery, Report(task, result=dump({"returned": printable(shown)})))
+            holder.note(delivery, Report(task, result=_returned(printable(shown))))
         return plain.on_success(request, outcome, **options)
 
     def on_failure(info: Any, *arguments: Any, **options: Any) -> Any:
@@ -67,6 +70,15 @@ def _watch(request: Any, delivery: Delivery) -> None:
 
     for method in (revoked, acknowledge, on_success, on_failure, on_timeout):
         setattr(request, method.__name__, method)
+
+
+def _returned(shown: str) -> bytes:
+    """Returns the result of a task, with the beginning of `shown` that fits."""
+    text, length = shown, min(len(shown), RESULT_MAX)
+    while len(result := dump({"returned": text})) > RESULT_MAX:
+        length = length * 7 // 8
+        text = f"{shown[:length]}..."
+    return result
 
 
 def _failure(delivery: Delivery, error: BaseException, traceback: str, *, retry: bool = False) -> Report:
