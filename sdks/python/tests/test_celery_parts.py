@@ -264,6 +264,18 @@ def test_on_interval_pauses_in_proportion_to_its_duration(
     assert calls == expected
 
 
+def test_results_and_broadcasts_that_grow_beyond_the_limit(celery: Any, queue: str) -> None:
+    quotes, exchange = '"' * 300_000, Exchange(queue, "fanout")
+    with pytest.raises(Refused, match="payload_too_large"):
+        celery.backend.set(queue.encode(), os.urandom(800_000))
+    celery.backend.mark_as_done(queue, quotes)
+    assert celery.AsyncResult(queue).get(LONGEST) == quotes
+    with celery.connection() as connection:
+        simple = connection.SimpleQueue(Queue(queue, exchange))
+        simple.put([quotes])
+        assert simple.get_nowait().payload == [quotes]
+
+
 def test_values_expire(app: Codeq, queue: str) -> None:
     values = Values(app, queue)
     values.put("kept", b"\xff", None)

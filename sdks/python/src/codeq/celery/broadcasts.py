@@ -20,6 +20,7 @@ from ..calls import pause, post
 from ..convert import dump
 from ..errors import Error, OutcomeUnknown, Refused, Unavailable
 from .messages import Raw, to_message, to_task
+from .packing import send_packed, unpacked
 from .publishing import caller
 from .settings import Settings, with_advice
 from .values import shortened
@@ -62,9 +63,13 @@ class Channels:
         """Publishes a message with an id, by which readers recognise a repeated request."""
         # Celery would repeat a heartbeat without end, and meanwhile neither enforce time limits nor stop.
         is_heartbeat = bool(caller("celery.worker.heartbeat", "_send"))
-        content = {"id": secrets.token_hex(8), "payload": to_task(channel, message, 0).payload}
-        try:
+
+        def send(payload: Any) -> None:
+            content = {"id": secrets.token_hex(8), "payload": payload}
             self.call("publish", 0 if is_heartbeat else None, channel=channel, message=content)
+
+        try:
+            send_packed(send, to_task(channel, message, 0).payload)
             self._is_outage = False
         except (Unavailable, OutcomeUnknown) as error:
             if not is_heartbeat:
@@ -161,7 +166,7 @@ class Subscription:
         for each in page.get("messages", ()):
             try:
                 if each["id"] not in self._seen:
-                    self._messages.append(to_message(each["payload"], each["id"], self.queue, is_redelivered=False))
+                    self._messages.append(to_message(unpacked(each["payload"]), each["id"], self.queue, is_redelivered=False))
                     self._seen[each["id"]] = None
             except (ValueError, TypeError, KeyError) as error:
                 log.error("a message of %s is not from kombu, and is skipped: %r", self._channel, error)

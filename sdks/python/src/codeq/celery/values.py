@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from ..app import Codeq
 from ..calls import Answer, post
 from ..convert import dump
+from .packing import send_packed, unpacked
 
 LIFETIME_MAX = 3650 * 86400.0
 """Lifetime in seconds of values that never expire."""
@@ -63,7 +64,7 @@ class Values:
         """Stores a value, unless the key has one that was stored with `final=True`."""
         content = {"base64": base64.b64encode(value).decode()} if isinstance(value, bytes) else value
         lifetime = max(round(min(lifetime or LIFETIME_MAX, LIFETIME_MAX), 3), 0.001)
-        return self._call("put", key=self._key(key), value=content, ttlSeconds=lifetime, **fields)
+        return send_packed(lambda sent: self._call("put", key=self._key(key), value=sent, ttlSeconds=lifetime, **fields), content)
 
     def delete(self, key: str) -> None:
         """Deletes a value."""
@@ -101,6 +102,6 @@ class Values:
 
 
 def _stored(fields: dict[str, Any]) -> Stored:
-    value = fields.get("value")
+    value = unpacked(fields.get("value"))
     value = base64.b64decode(value["base64"]) if isinstance(value, dict) else value
     return Stored(value, fields["version"], fields.get("member", ""), fields.get("weight", 0))
