@@ -199,7 +199,7 @@ def test_settings(servers: Run, server: Server) -> None:
             assert connection.ensure_connection(max_retries=0).connected
 
 
-def test_tokens(servers: Run, queue: str) -> None:
+def test_tokens(servers: Run, queue: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     common = {"subject": "shop", "raw": {"tenantId": "acme"}}
     rights = {"scopes": [f"codeq:{scope}" for scope in ("claim", "heartbeat", "abandon", "result")], "eventTypes": ["*"]}
     flags = []
@@ -218,6 +218,15 @@ def test_tokens(servers: Run, queue: str) -> None:
                 connection.SimpleQueue(queue).get(timeout=LONGEST)
         with Connection(url, transport=TRANSPORT, transport_options={"worker_token": "the-token-of-the-worker"}) as connection:
             assert connection.SimpleQueue(queue).get(timeout=LONGEST).payload == 7
+        with Connection(url, transport=TRANSPORT, transport_options={"token": "the-token-of-the-worker"}) as connection:
+            commands = Queue("commands", Exchange(queue + ".pidbox", "fanout"))
+            with pytest.raises(Refused, match="option token"):
+                connection.SimpleQueue(commands)
+            monkeypatch.setattr("codeq.celery.identity._workers", {os.getpid(): ("w1", 1)})
+            connection.SimpleQueue(commands).put("an event")
+            assert caplog.text.count("is a producer's token") == 1
+            with pytest.raises(Refused, match="option token"):
+                connection.SimpleQueue(commands).put([], headers={"task": "a"})
 
 
 def test_states(celery: Any) -> None:

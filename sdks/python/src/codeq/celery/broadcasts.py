@@ -6,6 +6,7 @@ A queue of such an exchange exists only in its process, as a position in a chann
 from __future__ import annotations
 
 import logging
+import math
 import secrets
 import threading
 import time
@@ -14,11 +15,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from celery import current_task
 from celery._state import _get_active_apps
 
 from ..calls import pause, post
 from ..convert import dump
 from ..errors import Error, OutcomeUnknown, Refused, Unavailable
+from .identity import is_worker
 from .messages import Raw, to_message, to_task
 from .packing import send_packed, unpacked
 from .publishing import caller
@@ -33,6 +36,8 @@ ANSWER_MAX = 3.0
 """Time in seconds after which a request turns to another node. It is short, because a worker waits for each of its events."""
 REMEMBERED_MAX = 16_384
 """Number of messages whose repeats a reader recognises. The server keeps fewer."""
+REFUSAL_PAUSE = 30.0
+"""Time in seconds for which a worker omits requests after a refusal of its token, because the server throttles invalid tokens."""
 TOO_OLD = ("route_not_found", "upgrade_in_progress")
 """The codes of a cluster that has no channels yet."""
 
@@ -51,13 +56,14 @@ def channel_of(exchange: str, routing_key: str) -> str:
 
 
 class Channels:
-    """The calls of one connection. Without channels at the server, they only warn, so that workers still run their tasks."""
+    """The calls of one connection. Without channels at the server or the right to use them, a worker warns and runs its tasks."""
 
     def __init__(self, settings: Settings) -> None:
         """Uses the producer's token."""
         self.client = settings.producer()
         self.client._calls.timeout = ANSWER_MAX
         self._has_warned = self._is_outage = False
+        self._paused_until = -math.inf
 
     def publish(self, channel: str, message: Raw) -> None:
         """Publishes a message with an id, by which readers recognise a repeated request."""
@@ -80,14 +86,24 @@ class Channels:
 
     def call(self, route: str, retry_for: float | None = None, **fields: Any) -> dict[str, Any]:
         """Returns the members of the response, if there are any."""
-        request = post(f"channels/{route}", dump(fields), wait=fields.get("waitSeconds", 0), final_codes=TOO_OLD)
+        is_task = "task" in fields.get("message", {}).get("payload", ())
+        is_optional = is_worker() and not current_task and not is_task
+        if is_optional and time.monotonic() < self._paused_until:
+            return {}
+        final_codes = (*TOO_OLD, "auth_throttled")
+        request = post(f"channels/{route}", dump(fields), wait=fields.get("waitSeconds", 0), final_codes=final_codes)
         try:
             answer = self.client._transport.drive(self.client._calls.call(request, retry_for))
         except Refused as refusal:
-            if refusal.code not in TOO_OLD or "task" in fields.get("message", {}).get("payload", ()):
+            if refusal.code in TOO_OLD and not is_task:
+                remedy = "all servers run codeq 0.5"
+            elif refusal.problem.status in (401, 403, 429) and is_optional:
+                remedy = "the transport option token is a producer's token"
+                self._paused_until = time.monotonic() + REFUSAL_PAUSE
+            else:
                 raise with_advice(refusal, "token") from None
             if not self._has_warned:
-                log.warning("remote control and events reach no process until all servers run codeq 0.5: %s", refusal)
+                log.warning("remote control and events reach no process until %s: %s", remedy, refusal)
             self._has_warned = True
             return {}
         return dict(answer.json()) if answer.body else {}

@@ -19,6 +19,11 @@ def note_worker(sender: str, instance: Any, **_: Any) -> None:
     _workers[os.getpid()] = name[-INSTANCE_MAX:], slots
 
 
+def is_worker() -> bool:
+    """Whether this is the main process of a worker."""
+    return os.getpid() in _workers
+
+
 def name_and_slots(prefetch: int) -> tuple[str, int]:
     """Returns those of the worker. Another consumer has a slot for each message that it prefetches."""
     return _workers.get(os.getpid()) or (default_instance(), prefetch)
