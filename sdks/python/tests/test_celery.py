@@ -247,6 +247,18 @@ def test_remote_control_and_events(site: Site) -> None:
     assert not [each for each in site.codeq.queues.list() if "pidbox" in each.name or "celeryev" in each.name]
 
 
+@pytest.mark.parametrize("serializer", ["json", "pickle"])
+def test_a_revocation_without_the_backend_fails_the_chord(site: Site, serializer: str) -> None:
+    body = chord([site.call("note", "revoked", countdown=3600, serializer=serializer)], site.call("echo"), app=site.celery).delay()
+    with Celery(set_as_current=False) as tool:
+        # The worker misses the broadcast, like one that starts later.
+        tool.conf.update(site.settings, result_backend=None, control_exchange="unheard")
+        tool.control.revoke(body.parent[0].id)
+    with pytest.raises(ChordError, match="TaskRevokedError"):
+        site.celery.AsyncResult(body.id).get(LONGEST)
+    assert body.parent[0].state == "REVOKED" and "revoked" not in site.runs()
+
+
 def test_beat(site: Site) -> None:
     until(lambda: site.runs().count("tick") > 1, "two runs")
 

@@ -6,18 +6,24 @@ from collections.abc import Iterator
 from typing import Any
 
 from celery.app.task import Context
+from celery.backends.base import DisabledBackend
 from kombu.compression import decompress
 from kombu.serialization import loads, prepare_accept_content
 from kombu.utils.functional import maybe_list
 
 from ..app import Codeq
+from ..creation import create_many
 from ..errors import Refused
+from ..hooks import Creation
+from ..options import NewTask
 from ..task import Task
-from .messages import label_of, to_message
+from .messages import label_of, to_message, to_task
 from .publishing import caller
 
 REVOKED = "revoked"
 LIVE = ("DELAYED", "READY", "LEASED")
+LONG_AGO = "2000-01-01T00:00:00+00:00"
+PRIORITY_MAX = 9
 SEARCHES_MAX = 4
 """Number of ids up to which the server searches for each. For more, the client reads the list of live tasks once."""
 
@@ -34,8 +40,19 @@ def cancel_revoked(client: Codeq) -> None:
         tasks = _with_stamps(client, arguments["headers"])
     else:
         return
-    for task in tasks:
-        _cancel(client, call["self"].app, task)
+    app, notices = call["self"].app, []
+    try:
+        for task in tasks:
+            if not _cancel(client, task):
+                continue
+            if isinstance(app.backend, DisabledBackend):
+                notices.append(_expired_copy(task))
+            else:
+                _record(app, task)
+    finally:
+        # A repeated revocation does not find the cancelled tasks.
+        if notices:
+            client._transport.drive(create_many(client._calls, Creation(notices)))
 
 
 def _with_ids(client: Codeq, ids: set[str]) -> Iterator[Task]:
@@ -76,15 +93,27 @@ def _request(task: Task) -> dict[str, Any]:
     return {**message["properties"], **message["headers"]}
 
 
-def _cancel(client: Codeq, app: Any, task: Task) -> None:
+def _cancel(client: Codeq, task: Task) -> bool:
+    """Returns whether the task has ended without a worker."""
     try:
         # A worker that holds the task records its state. If it returns the task instead, the server ends it.
-        if client.cancel(task.id, REVOKED).state != "CANCELLED":
-            return
+        return client.cancel(task.id, REVOKED).state == "CANCELLED"
     except Refused:
         if client.get(task.id).state in LIVE:
             raise
-        return
+        return False
+
+
+def _expired_copy(task: Task) -> NewTask:
+    """Returns a call that no worker runs. The worker that discards it stores `REVOKED` and fails its chord."""
+    message = to_message(task.payload, task.id, task.queue, is_redelivered=False)
+    if "bodyBase64" not in task.payload:
+        message["body"] = message["body"].decode()
+    message["headers"] |= {"eta": None, "expires": LONG_AGO}
+    return to_task(task.queue, message, PRIORITY_MAX)
+
+
+def _record(app: Any, task: Task) -> None:
     request = _request(task)
     if request.get("group"):  # The body has the chord that must fail.
         message = to_message(task.payload, task.id, task.queue, is_redelivered=False)
