@@ -26,12 +26,15 @@ from kombu import Connection, Exchange, Queue
 from kombu.exceptions import OperationalError
 
 from codeq import Codeq, Refused, Unavailable
+from codeq.calls import Answer, Attempt, Missed
 from codeq.celery.backend import CALLBACK_PAUSE, CHORD_LIFETIME_MIN
 from codeq.celery.messages import LABEL_MAX
 from codeq.celery.order import STRATEGIES
+from codeq.celery.repeats import ANSWER_MAX
 from codeq.celery.revoking import SEARCHES_MAX
 from codeq.celery.settings import Settings
 from codeq.celery.values import KEY_MAX, KEYS_MAX, Stored, Values
+from codeq.http.client import Http
 from codeq.worker.claims import CLAIM_MAX, QUEUES_MAX
 
 TRANSPORT = "codeq.celery:Transport"
@@ -446,6 +449,22 @@ def test_a_hung_first_node_fails_no_call(server: Server, queue: str) -> None:
             with ThreadPoolExecutor() as pool:
                 assert pool.submit(lambda: celery.AsyncResult(sent.id).state).result() == "PENDING"
             expect_timely(time.monotonic() - begun < 1, "the calls waited for the hung node")
+
+
+def test_a_read_leaves_a_frozen_node_early_and_can_be_slow(celery: Any, queue: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    celery.backend.mark_as_done(queue, 7)
+    original, is_short = Http.send, []
+
+    def send(http: Http, attempt: Attempt) -> Answer | Missed:
+        is_short.append(attempt.timeout <= ANSWER_MAX)
+        return Missed("timed out", was_sent=True, is_timeout=True) if is_short[-1] else original(http, attempt)
+
+    with celery.connection() as connection:
+        channel = connection.channel()
+        monkeypatch.setattr(Http, "send", send)
+        assert celery.AsyncResult(queue).get(LONGEST) == 7
+        assert channel.queue_declare(queue).message_count == 0
+    assert is_short == [True, False] * 2
 
 
 def test_retry_decides_whether_new_and_used_connections_repeat(servers: Run, queue: str, monkeypatch: pytest.MonkeyPatch) -> None:

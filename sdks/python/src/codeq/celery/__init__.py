@@ -5,7 +5,7 @@
 
 Reading order: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `holder` (claims and leases), `order`,
 `inbox`, `threads`, `outcomes` (how a Celery task has ended), `broadcasts`, `revoking`,
-`scheduled`, `backend`, `values`, `packing`, `chords`, `legacy`.
+`scheduled`, `repeats`, `backend`, `values`, `packing`, `chords`, `legacy`.
 """
 
 from celery.signals import celeryd_after_setup, task_received

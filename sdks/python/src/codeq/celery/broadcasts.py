@@ -25,6 +25,7 @@ from .identity import is_worker
 from .messages import Raw, to_message, to_task
 from .packing import send_packed, unpacked
 from .publishing import caller
+from .repeats import ANSWER_MAX
 from .settings import Settings, with_advice
 from .values import shortened
 
@@ -32,8 +33,6 @@ log = logging.getLogger("codeq")
 
 READ_WAIT = 2.0
 """Time in seconds that a read waits at the server."""
-ANSWER_MAX = 3.0
-"""Time in seconds after which a request turns to another node. It is short, because a worker waits for each of its events."""
 REMEMBERED_MAX = 16_384
 """Number of messages whose repeats a reader recognises. The server keeps fewer."""
 REFUSAL_PAUSE = 30.0

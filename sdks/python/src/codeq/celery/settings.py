@@ -15,6 +15,7 @@ from celery.exceptions import ImproperlyConfigured
 from ..app import Codeq
 from ..errors import Refused
 from .order import STRATEGIES
+from .repeats import CeleryCalls
 
 SCHEMES = {"codeq": "http", "codeqs": "https"}
 
@@ -67,7 +68,9 @@ class Settings:
 
     def producer(self) -> Codeq:
         """Returns a client that creates tasks."""
-        return self._client(self.token, self.token_file)
+        client = self._client(self.token, self.token_file)
+        client._calls = CeleryCalls(self.endpoints, client._calls.timeout, self.retry_for)
+        return client
 
     def worker(self) -> Codeq:
         """Returns a client that claims tasks."""
@@ -76,7 +79,7 @@ class Settings:
             raise ImproperlyConfigured(f"the transport option worker_token_file names no readable file: {self.worker_token_file}")
         if self.worker_token or self.worker_token_file:
             return self._client(self.worker_token, self.worker_token_file)
-        return self.producer()
+        return self._client(self.token, self.token_file)
 
     def _client(self, token: str | Callable[[], str] | None, file: str | None) -> Codeq:
         return Codeq(self.endpoints, token, token_file=file, retry_for=self.retry_for, ssl_context=self.ssl_context)
