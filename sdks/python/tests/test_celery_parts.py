@@ -19,6 +19,7 @@ from uuid import uuid4
 import pytest
 from celery import Celery, chord
 from celery.app.task import Context
+from celery.app.trace import build_tracer
 from celery.exceptions import ImproperlyConfigured
 from celery.exceptions import TimeoutError as ResultTimeout
 from harness import LONGEST, PASS, Run, Server, expect_timely, problem, until
@@ -437,6 +438,46 @@ def test_a_worker_stores_its_result_after_an_outage(servers: Run) -> None:
             server.start()
             stored.result()
         assert celery.AsyncResult("1").get(LONGEST) == 7
+
+
+@pytest.mark.parametrize(
+    ("step", "code", "state"),
+    [
+        ("chain", "no_leader", "SUCCESS"),
+        ("chord", "no_leader", "SUCCESS"),
+        ("retry", "no_leader", "RETRY"),
+        ("call", "no_leader", "FAILURE"),
+        ("chain", "no_space", "FAILURE"),
+    ],
+)
+@pytest.mark.filterwarnings("ignore:Exception raised outside body")
+def test_a_workflow_outlasts_an_outage(celery: Any, monkeypatch: pytest.MonkeyPatch, *, step: str, code: str, state: str) -> None:
+    """The refusals ask for a pause beyond `retry_for`, so each one ends a call."""
+    refusal = Answer(503, json.dumps({"code": code, "definite": True, "retryAfterMs": 60_000}).encode())
+    original, creations, task_id = Http.send, [], uuid4().hex
+
+    def send(http: Http, attempt: Attempt) -> Answer | Missed:
+        if attempt.request.path.startswith("/v1/codeq/tasks?"):
+            creations.append(attempt.request.body)
+            if len(creations) < 3:
+                return refusal
+        return original(http, attempt)
+
+    def run(task: Any) -> None:
+        if step == "retry":
+            task.retry()
+        elif step == "call":
+            task.delay()
+
+    monkeypatch.setattr(Http, "send", send)
+    monkeypatch.setattr("codeq.calls.PAUSES", (0, 0))
+    celery.conf.task_publish_retry_policy = {"max_retries": 1, "interval_start": 0, "interval_step": 0}
+    celery.backend.set_chord_size(task_id, 1)
+    task, following = celery.task(run, bind=True, shared=False), celery.signature("next")
+    request = {"id": task_id, "group": task_id, step: [following] if step == "chain" else following}
+    build_tracer(task.name, task, app=celery)(task_id, (), {}, request)
+    assert celery.AsyncResult(task_id).state == state
+    assert state == "FAILURE" or creations == [creations[0]] * 3
 
 
 def test_a_hung_first_node_fails_no_call(server: Server, queue: str) -> None:

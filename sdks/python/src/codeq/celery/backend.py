@@ -22,13 +22,12 @@ from ..errors import OutcomeUnknown, Unavailable
 from .chords import COMPLETE, Chord, Part
 from .legacy import Legacy
 from .publishing import nested_group
+from .repeats import OUTAGE_MAX
 from .settings import Settings
 from .values import Stored, Value, Values
 
 log = logging.getLogger("codeq")
 
-OUTAGE_MAX = 900.0
-"""Time in seconds for which a worker tries to store the outcome of a task. It is long because finished work would be lost."""
 CHORD_LIFETIME_MIN = 86400.0
 """Time in seconds that a header may take if `result_expires` is shorter and `result_chord_expires` is not set."""
 CALLBACK_PAUSE = 9

@@ -18,6 +18,14 @@ def wants_retries() -> bool | None:
     return bool(caller("kombu.messaging", "publish").get("retry") or caller("celery.app.amqp", "send_task_message").get("retry"))
 
 
+def continues_workflow() -> bool:
+    """Whether a worker acts for a task that has ended, retries or replaces itself."""
+    trace = caller("celery.app.trace", "trace_task")
+    if not trace or trace["eager"]:
+        return False
+    return bool(trace["state"] or caller("celery.app.task", "retry") or caller("celery.app.task", "replace"))
+
+
 def reply_lifetime() -> float | None:
     """Returns `result_expires` in seconds, if the backend `rpc://` publishes a result."""
     return getattr(caller("celery.backends.rpc", "store_result").get("self"), "expires", None)

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import suppress
 
-from ..calls import Answer, Calls, Flow, Request
-from ..errors import OutcomeUnknown, Unavailable
+from ..calls import Answer, Calls, Flow, Pause, Request, pause
+from ..errors import Error, OutcomeUnknown, Refused, Unavailable
+from .publishing import continues_workflow
 
 ANSWER_MAX = 3.0
 """Time in seconds after which a read or a broadcast turns to another node. Celery's own time limits are about as short."""
+OUTAGE_MAX = 900.0
+"""Time in seconds for which a worker tries to store the outcome of a task. It is long because finished work would be lost."""
+FULL = ("no_space", "quota_exceeded", "queue_full")
+"""A worker does not wait that long for room, because only the end of its own tasks may make some."""
 
 
 class CeleryCalls(Calls):
@@ -21,4 +27,20 @@ class CeleryCalls(Calls):
         if request.method == "GET" or request.path.startswith("/v1/codeq/values/read"):
             with suppress(Unavailable, OutcomeUnknown):
                 return (yield from super().call(request, 0, request.wait + ANSWER_MAX))
-        return (yield from super().call(request, None, limit))
+        return (yield from self._outlast_outage(request, limit))
+
+    def _outlast_outage(self, request: Request, limit: float | None) -> Flow[Answer]:
+        """Repeats the next step of a workflow with the same idempotency key. Celery would fail the task that has ended."""
+        until, rounds, maybe_done = time.monotonic() + OUTAGE_MAX, 0, False
+        while True:
+            try:
+                answer = yield from super().call(request, None, limit)
+                answer.maybe_done |= maybe_done
+                return answer
+            except Error as error:
+                maybe_done = error.maybe_done = maybe_done or error.maybe_done
+                is_final = isinstance(error, Refused) or error.code in FULL or not request.is_idempotent
+                if is_final or time.monotonic() >= until or not continues_workflow():
+                    raise
+            rounds += 1
+            yield Pause(pause(rounds))
