@@ -175,6 +175,18 @@ def test_an_older_server_only_lacks_broadcasts(servers: Run, caplog: pytest.LogC
     assert "until all servers run codeq 0.5" in caplog.text
 
 
+def test_a_result_waits_for_the_upgrade_of_the_server(servers: Run, queue: str) -> None:
+    left = [problem(404, "route_not_found")] * 2
+    with servers.scene("upgrade"):
+        proxy = servers.proxy(servers.server, lambda _: left.pop() if left else PASS)
+        celery = Celery(backend=proxy.url.replace("http", "codeq"), set_as_current=False)
+        celery.conf.broker_transport_options = {"retry_for": 0}
+        with pytest.raises(Unavailable, match="upgrade all servers"):
+            celery.backend.get_state(queue)
+        celery.backend.mark_as_done(queue, 7, Context(id=queue))
+        assert celery.AsyncResult(queue).get(LONGEST) == 7
+
+
 def test_an_unread_reply_expires(server: Server, app: Codeq, queue: str) -> None:
     with Celery(broker=url_of(server), backend="rpc://", set_as_current=False) as celery:
         celery.conf.update(broker_transport=TRANSPORT, result_expires=0.1)
