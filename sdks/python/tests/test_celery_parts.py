@@ -8,9 +8,10 @@ import pickle
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
@@ -299,6 +300,16 @@ def test_results_and_broadcasts_that_grow_beyond_the_limit(celery: Any, queue: s
         simple = connection.SimpleQueue(Queue(queue, exchange))
         simple.put([quotes])
         assert simple.get_nowait().payload == [quotes]
+
+
+def test_then_calls_back_with_greenlets(celery: Any, queue: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("codeq.celery.backend.has_greenlets", lambda: True)
+    celery.GroupResult("g", [celery.AsyncResult(queue)])
+    assert "codeq-result" not in [thread.name for thread in threading.enumerate()]
+    called: Future[Any] = Future()
+    celery.AsyncResult(queue).then(called.set_result)
+    celery.backend.mark_as_done(queue, 7)
+    assert called.result(LONGEST).result == 7
 
 
 def test_values_expire(app: Codeq, queue: str) -> None:

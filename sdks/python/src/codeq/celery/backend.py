@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 import math
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
@@ -17,14 +18,16 @@ from celery.exceptions import ChordError
 from celery.exceptions import TimeoutError as ResultTimeout
 from celery.result import GroupResult, allow_join_result
 from kombu.utils.url import maybe_sanitize_url
+from vine import barrier
 
 from ..errors import OutcomeUnknown, Unavailable
 from .chords import COMPLETE, Chord, Part
 from .legacy import Legacy
-from .publishing import nested_group
+from .publishing import caller, nested_group
 from .repeats import OUTAGE_MAX
 from .settings import Settings
-from .values import Stored, Value, Values
+from .threads import has_greenlets
+from .values import WAIT_MAX, Stored, Value, Values
 
 log = logging.getLogger("codeq")
 
@@ -112,6 +115,25 @@ class Backend(KeyValueStoreBackend):
             if meta["status"] in states.PROPAGATE_STATES and options.get("on_interval"):
                 options["on_interval"]()  # Raises the error of a failed parent, as `get` does if the parent fails earlier.
         return result.maybe_throw(propagate=propagate, callback=callback)
+
+    def add_pending_result(self, result: Any, weak: bool = False) -> Any:
+        """Waits in the background for `AsyncResult.then`, which Celery supports with gevent and eventlet."""
+        callback = caller("celery.result", "then").get("callback") if has_greenlets() else None
+        # Each group attaches a barrier to its tasks, whether or not the application waits for it.
+        if callback is not None and not isinstance(callback, barrier) and not result.on_ready.ready:
+            threading.Thread(target=self._fulfil, args=[result], name="codeq-result", daemon=True).start()
+        return result
+
+    def _fulfil(self, result: Any) -> None:
+        while not result.on_ready.ready:
+            try:
+                [(_, meta)] = self.get_many([result.id], interval=WAIT_MAX)
+            except (Unavailable, OutcomeUnknown):
+                time.sleep(WAIT_MAX)
+            else:
+                if not result.on_ready.ready:
+                    result._maybe_set_cache(meta)
+                return
 
     def get_many(
         self,

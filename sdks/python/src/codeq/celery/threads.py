@@ -33,7 +33,8 @@ def _original(name: str) -> Any:
     return getattr(_thread, name)
 
 
-def _has_greenlets() -> bool:
+def has_greenlets() -> bool:
+    """Whether the threads of `threading` are greenlets."""
     return _original("start_new_thread") is not _thread.start_new_thread
 
 
@@ -45,7 +46,7 @@ def new_lock() -> _thread.LockType:
 
 def start(run: Callable[[], object]) -> None:
     """Starts a thread that does not delay the end of the process."""
-    if not _has_greenlets():
+    if not has_greenlets():
         threading.Thread(target=run, name="codeq-celery", daemon=True).start()
         return
 
@@ -79,7 +80,7 @@ class Loop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
         """A forked process would share an epoll instance, and its cleanup would remove the sockets of this process from it."""
         # The `poll` of gevent works only in the thread that has created it.
-        can_poll = hasattr(selectors, "PollSelector") and not _has_greenlets()
+        can_poll = hasattr(selectors, "PollSelector") and not has_greenlets()
         super().__init__(selectors.PollSelector() if can_poll else selectors.SelectSelector())
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
