@@ -33,7 +33,7 @@ from codeq.celery.backend import CALLBACK_PAUSE, CHORD_LIFETIME_MIN
 from codeq.celery.messages import LABEL_MAX
 from codeq.celery.order import STRATEGIES
 from codeq.celery.repeats import ANSWER_MAX
-from codeq.celery.revoking import SEARCHES_MAX
+from codeq.celery.revoking import LONG_AGO, SEARCHES_MAX
 from codeq.celery.settings import Settings
 from codeq.celery.values import KEY_MAX, KEYS_MAX, Stored, Values
 from codeq.http.client import Http
@@ -186,6 +186,16 @@ def test_a_result_waits_for_the_upgrade_of_the_server(servers: Run, queue: str) 
             celery.backend.get_state(queue)
         celery.backend.mark_as_done(queue, 7, Context(id=queue))
         assert celery.AsyncResult(queue).get(LONGEST) == 7
+
+
+def test_a_revocation_that_cannot_be_stored_is_left_to_a_worker(servers: Run, celery: Any, app: Codeq, queue: str) -> None:
+    left = [problem(404, "route_not_found")]
+    with servers.scene("revocation"):
+        proxy = servers.proxy(servers.server, lambda _: left.pop() if left else PASS)
+        with Celery(broker=celery.conf.broker_url, backend=proxy.url.replace("http", "codeq"), set_as_current=False) as tool:
+            tool.control.revoke(celery.send_task("a").id)
+    [copy] = app.find(queue=queue, state="READY", with_data=True)
+    assert copy.payload["headers"]["expires"] == LONG_AGO
 
 
 def test_an_unread_reply_expires(server: Server, app: Codeq, queue: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from typing import Any
 
@@ -19,6 +20,8 @@ from ..options import NewTask
 from ..task import Task
 from .messages import label_of, to_message, to_task
 from .publishing import caller
+
+log = logging.getLogger("codeq")
 
 REVOKED = "revoked"
 LIVE = ("DELAYED", "READY", "LEASED")
@@ -43,12 +46,8 @@ def cancel_revoked(client: Codeq) -> None:
     app, notices = call["self"].app, []
     try:
         for task in tasks:
-            if not _cancel(client, task):
-                continue
-            if isinstance(app.backend, DisabledBackend):
+            if _cancel(client, task) and not _try_to_record(app, task):
                 notices.append(_expired_copy(task))
-            else:
-                _record(app, task)
     finally:
         # A repeated revocation does not find the cancelled tasks.
         if notices:
@@ -111,6 +110,17 @@ def _expired_copy(task: Task) -> NewTask:
         message["body"] = message["body"].decode()
     message["headers"] |= {"eta": None, "expires": LONG_AGO}
     return to_task(task.queue, message, PRIORITY_MAX)
+
+
+def _try_to_record(app: Any, task: Task) -> bool:
+    if isinstance(app.backend, DisabledBackend):
+        return False
+    try:
+        _record(app, task)
+    except Exception as error:
+        log.warning("a worker will record the revocation of task %s, because this process cannot: %r", task.id, error)
+        return False
+    return True
 
 
 def _record(app: Any, task: Task) -> None:

@@ -14,6 +14,7 @@ from ..calls import Answer, pause, post
 from ..convert import dump
 from ..errors import Refused, Unavailable
 from .packing import send_packed, unpacked
+from .publishing import caller
 
 log = logging.getLogger("codeq")
 
@@ -112,7 +113,8 @@ class Values:
                 if refusal.code != "route_not_found":
                     raise
             # A node of 0.4 lacks the route. An upgraded node of the same cluster asks for a repeat.
-            if time.monotonic() >= until:
+            # The caller of a revocation need not wait, because it can leave the state to a worker.
+            if time.monotonic() >= until or caller("celery.app.control", "broadcast"):
                 raise Unavailable(TOO_OLD, "upgrade_in_progress")
             if (tries := tries + 1) == 1:
                 log.warning("a call is repeated for %.0f s: %s", self._client._calls.retry_for, TOO_OLD)
