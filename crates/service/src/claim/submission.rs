@@ -57,14 +57,18 @@ async fn wait_with_probes(shards: &Shards, plan: &Plan<'_>, left: impl Fn() -> M
         async move { (step, probed.await) }
     };
     let mut probes: FuturesUnordered<_> = (0..plan.len()).map(probe).collect();
-    let mut nothing = Claimed::default();
+    let (mut nothing, mut resubmits) = (Claimed::default(), 0);
     while let Some((step, probed)) = probes.next().await {
         let (position, has_found) = probed?;
         nothing.0 = position;
         if has_found {
             match claim_on(shards, plan[step].0, &plan[step].1, None).await {
                 Ok(claimed) if !claimed.1.is_empty() => return Ok(claimed),
-                Ok(_) | Err(Unavailable::Unknown) if left() > Millis(0) => probes.push(probe(step)),
+                Ok(_) if left() > Millis(0) => probes.push(probe(step)),
+                Err(Unavailable::Unknown) if left() > Millis(0) && resubmits < RESUBMITS_MAX => {
+                    resubmits += 1;
+                    probes.push(probe(step));
+                }
                 other => nothing = other?,
             }
         }
