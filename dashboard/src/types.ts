@@ -2426,7 +2426,7 @@ export interface components {
       bindAddr: string;
       /** @description Whether it is reachable, has caught up and has no damaged data. */
       healthy: boolean;
-      /** @description Host and port of its public URL. */
+      /** @description Host and port of its public URL. In codeQ's dialect, the whole URL. */
       httpAddr: string;
       /** @description Its name. */
       id: string;

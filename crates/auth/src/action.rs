@@ -29,6 +29,8 @@ pub enum Action {
     ReadTask,
     /// Read payloads, and what workers make of them: results, saved state, logs and artifacts.
     ReadPayloads,
+    /// Read values and channels. They belong to no queue, and can contain the payloads of any.
+    ReadValues,
     /// Read a queue, a schedule or a batch by its name.
     Read,
     /// List, search and follow tasks, queues, schedules, batches and workers.
@@ -99,7 +101,9 @@ impl Action {
 
     pub(crate) fn side(self) -> Side {
         match self {
-            Action::Inspect | Action::Create | Action::Manage | Action::Administer => Side::Producers,
+            Action::ReadValues | Action::Inspect | Action::Create | Action::Manage | Action::Administer => {
+                Side::Producers
+            }
             _ if self.is_work() => Side::Workers,
             _ => Side::Either,
         }

@@ -263,11 +263,16 @@ impl Authenticator {
 
     /// The principal of a token, as the provider for `action` knows it.
     fn check(&self, action: Action, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
-        match action.side() {
-            Side::Producers => self.producer_or_operator(token),
-            Side::Workers => self.worker(token),
-            Side::Either => self.anybody_known(token),
+        let (checked, other_side, refusal) = match action.side() {
+            Side::Producers => (self.producer_or_operator(token), &self.settings.worker, Refusal::OfWorker),
+            Side::Workers => (self.worker(token), &self.settings.producer, Refusal::OfProducer),
+            Side::Either => return self.anybody_known(token),
+        };
+        let is_unknown = checked.as_ref().is_err_and(|problem| *problem == Refusal::Unknown.problem());
+        if is_unknown && other_side.as_ref().is_some_and(|provider| provider.find(token).is_ok()) {
+            return Err(refusal.problem());
         }
+        checked
     }
 
     /// The principal of a valid token of any kind. A token of both sides has the grants of both.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::action::Action::{
     self, Administer, AdministerCluster, AllMetrics, Claim, Complete, Create, Extend, Identify, Inspect, Join, List,
-    Manage, Metrics, Nack, Operate, Read, ReadPayloads, ReadTask, Release, ViewCluster, ViewStatus, Work,
+    Manage, Metrics, Nack, Operate, Read, ReadPayloads, ReadTask, ReadValues, Release, ViewCluster, ViewStatus, Work,
 };
 use crate::binding::{Binding, Policy};
 use crate::roles::{ClusterRole, Membership, Role, Roles};
@@ -30,8 +30,8 @@ const STATUS: Actions = Actions::of(&[Identify, ViewStatus, Metrics]);
 const LOOKUPS: Actions = Actions::of(&[ReadTask, Read, ReadPayloads]);
 const READS: Actions = STATUS.and(LOOKUPS).with(&[List]);
 const OBSERVER: Actions = STATUS.with(&[ReadTask, Read, List, Inspect]);
-const VIEWER: Actions = READS.with(&[Inspect]);
-const PRODUCER: Actions = READS.with(&[Create, Manage]);
+const VIEWER: Actions = READS.with(&[ReadValues, Inspect]);
+const PRODUCER: Actions = READS.with(&[ReadValues, Create, Manage]);
 const ADMIN: Actions = PRODUCER.with(&[Inspect, Administer]);
 const CLUSTER_VIEWER: Actions = STATUS.with(&[AllMetrics, ViewCluster]);
 const OPERATOR: Actions = CLUSTER_VIEWER.and(ADMIN).with(&[Join, Operate]);
@@ -97,7 +97,7 @@ impl Grant {
         match role {
             Role::Observer => everything(OBSERVER),
             Role::Viewer => everything(VIEWER),
-            Role::ProducerWithQueues => everything(STATUS.and(LOOKUPS).with(&[Create, Manage])),
+            Role::ProducerWithQueues => everything(STATUS.and(LOOKUPS).with(&[ReadValues, Create, Manage])),
             Role::Producer => everything(PRODUCER),
             Role::Admin => everything(ADMIN),
             Role::Worker => {

@@ -7,6 +7,10 @@ use api::{Code, Problem};
 pub(crate) enum Refusal {
     /// No provider accepts the token.
     Unknown,
+    /// Only the provider of producers accepts the token, and the request is a worker's.
+    OfProducer,
+    /// Only the provider of workers accepts the token, and the request is a producer's.
+    OfWorker,
     /// The token was valid until its expiry time.
     Expired,
     /// The token has no subject.
@@ -27,7 +31,7 @@ impl Refusal {
     /// The error response.
     pub(crate) fn problem(self) -> Box<Problem> {
         let (code, error) = match self {
-            Refusal::Unknown => (Code::InvalidCredentials, "invalid token"),
+            Refusal::Unknown | Refusal::OfProducer | Refusal::OfWorker => (Code::InvalidCredentials, "invalid token"),
             Refusal::Expired => (Code::TokenExpired, "invalid token"),
             Refusal::NoSubject => (Code::InvalidCredentials, "workerId is required"),
             Refusal::Tenant | Refusal::MappedTenant(_) => (Code::TenantInvalid, "invalid tenant claims"),
@@ -44,6 +48,8 @@ impl Refusal {
             Refusal::Unknown | Refusal::NoSubject => {
                 "the token is invalid; codeq token explain shows the reason".into()
             }
+            Refusal::OfProducer => "the token is a producer's, and this request needs a worker's".into(),
+            Refusal::OfWorker => "the token is a worker's, and this request needs a producer's".into(),
             Refusal::Expired => "the token has expired; get a new one".into(),
             Refusal::Tenant => "the token's tenant claims, or its subject, must contain one tenant name that matches \
                                 [a-z][a-z0-9-]{1,62}"

@@ -49,6 +49,7 @@ impl Principal {
                     format!("the token is bound to the queue {}; it can only {verb} and read its tasks", binding.queue);
                 Box::new(Problem::new(Code::EventTypeNotAllowed, detail).error("route_not_allowed"))
             }
+            (Action::ReadValues, ..) if only_reads => payloads_hidden(),
             _ if only_reads => {
                 let role = self.role().unwrap_or_default();
                 refuse(Code::ReadOnlyToken, &format!("a token with the role {role} can only read"))

@@ -98,6 +98,10 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
             let refused = folder.run(&format!("{line} --token-file c/producer.token"), &at);
             assert_eq!(refused.status, Some(5), "{line}: {refused:?}");
         }
+        for (line, role) in [("task claim sms", "producer"), ("task create sms 1", "worker")] {
+            let refused = folder.run(&format!("{line} --token-file c/{role}.token"), &at);
+            assert!(refused.output.contains(&format!("the token is a {role}'s")), "{refused:?}");
+        }
         for line in ["dlq redrive mail", "queue pause mail", "snapshot save backup.tar"] {
             by("admin", line);
         }

@@ -4,6 +4,7 @@ use api::v1::cluster::raft::{RaftGroup, RaftPeer, RaftQuorum, RaftStatus};
 use auth::Action;
 use cluster::ShardStatus;
 use cluster::view::{Inspection, NodeView, QuorumView};
+use config::settings::Dialect;
 use hyper::Method;
 
 use crate::reply::Reply;
@@ -12,13 +13,15 @@ use crate::state::HttpState;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/raft/status", Action::Identify, |ctx, _, _| ready(Ok(status(&ctx.state))))
-            .named("getRaftStatus", "Read the state of Raft, as codeQ shows it")
-            .returns::<RaftStatus>(200),
+        Route::new(Method::GET, "/v1/codeq/raft/status", Action::Identify, |ctx, call, _| {
+            ready(Ok(status(&ctx.state, call.dialect)))
+        })
+        .named("getRaftStatus", "Read the state of Raft, as codeQ shows it")
+        .returns::<RaftStatus>(200),
     ]
 }
 
-fn status(state: &HttpState) -> Reply {
+fn status(state: &HttpState, dialect: Dialect) -> Reply {
     let inspection = state.node().inspect();
     let nodes = inspection.nodes();
     // A node in single mode reports no groups.
@@ -27,7 +30,7 @@ fn status(state: &HttpState) -> Reply {
     let status = RaftStatus {
         enabled,
         leader_id: nodes.leader.unwrap_or_default(),
-        peers: nodes.nodes.into_iter().map(peer).collect(),
+        peers: nodes.nodes.into_iter().map(|node| peer(node, dialect)).collect(),
         num_groups: if enabled { inspection.shards.len() } else { 0 },
         groups: enabled.then(|| inspection.shards.iter().map(|shard| group(&inspection, shard)).collect()),
         cluster_id: nodes.cluster_id.unwrap_or_default(),
@@ -37,12 +40,12 @@ fn status(state: &HttpState) -> Reply {
     Reply::of(200, &status)
 }
 
-fn peer(node: NodeView) -> RaftPeer {
+fn peer(node: NodeView, dialect: Dialect) -> RaftPeer {
     RaftPeer {
         is_leader: node.status == "leader" || (node.own && node.groups_led.contains(&0)),
         id: node.name,
         bind_addr: node.raft_addr,
-        http_addr: node.http_addr,
+        http_addr: if dialect == Dialect::Codeq { node.public_url.clone() } else { node.http_addr },
         public_url: node.public_url,
         voter: node.voter,
         healthy: node.healthy,

@@ -20,10 +20,12 @@ pub(crate) fn routes() -> Vec<Route> {
         .large_body()
         .takes::<PublishBody<'_>>()
         .responds(204, ResponseBody::Nothing),
-        Route::new(Method::POST, "/v1/codeq/channels/read", Action::Manage, |ctx, call, _| Box::pin(read(ctx, call)))
-            .named("readChannel", "Read the messages of a channel")
-            .takes::<ReadChannelBody<'_>>()
-            .returns::<ChannelMessages>(200),
+        Route::new(Method::POST, "/v1/codeq/channels/read", Action::ReadValues, |ctx, call, _| {
+            Box::pin(read(ctx, call))
+        })
+        .named("readChannel", "Read the messages of a channel")
+        .takes::<ReadChannelBody<'_>>()
+        .returns::<ChannelMessages>(200),
     ]
 }
 

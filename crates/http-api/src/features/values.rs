@@ -18,11 +18,11 @@ pub(crate) fn routes() -> Vec<Route> {
             .large_body()
             .takes::<PutValueBody<'_>>()
             .returns::<ValueWritten>(200),
-        Route::new(Method::POST, "/v1/codeq/values/read", Action::Manage, |ctx, call, _| Box::pin(read(ctx, call)))
+        Route::new(Method::POST, "/v1/codeq/values/read", Action::ReadValues, |ctx, call, _| Box::pin(read(ctx, call)))
             .named("readValues", "Read values")
             .takes::<ReadValuesBody<'_>>()
             .returns::<StoredValues>(200),
-        Route::new(Method::POST, "/v1/codeq/values/members", Action::Manage, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/values/members", Action::ReadValues, |ctx, call, _| {
             Box::pin(members(ctx, call))
         })
         .named("readMembers", "Read the members of a set")

@@ -99,6 +99,7 @@ fn access(action: Action) -> (String, Value) {
         Action::Identify | Action::ViewStatus => "Any token of the tenant.",
         Action::ReadTask | Action::Read | Action::List => "Any token of the tenant, for its queues.",
         Action::ReadPayloads => "Any token of the tenant but an observer's, for its queues.",
+        Action::ReadValues => "Producer or viewer of the tenant.",
         Action::Create | Action::Manage => "Producer token.",
         Action::Work => "Worker token.",
         Action::Claim | Action::Extend | Action::Release | Action::Nack | Action::Complete | Action::Subscribe => {

@@ -151,3 +151,12 @@ async fn a_header_names_the_role_in_development() {
         server.stop().await;
     }
 }
+
+/// Goal: the HTTP address of a peer is a base URL, as codeQ's guide says.
+#[tokio::test]
+async fn peers_have_base_urls() {
+    let (server, client) = start().await;
+    let status = client.get("/v1/codeq/raft/status").await.expect(200);
+    assert!(text(&status["peers"][0], "httpAddr").starts_with("http://127.0.0.1:"), "{status}");
+    server.stop().await;
+}

@@ -14,7 +14,7 @@ use crate::client::{Client, Response, text};
 use crate::issuer::{KeyServer, SigningKey, now};
 use crate::keys::settled;
 use crate::recipes::settings_of;
-use crate::rights::{Group, ROUTES};
+use crate::rights::{Group, ROUTES, reads_values};
 use crate::server::Running;
 
 /// The places of requests: a tenant and a queue.
@@ -23,22 +23,22 @@ const PLACES: [(&str, &str); 3] = [("acme", "mail"), ("acme", "pay"), ("other", 
 /// What each role may do in each of the places, and on the cluster.
 ///
 /// In a place: `r`ead, read `p`ayloads, `l`ist batches, `i`nspect policies, `c`reate and change tasks, `a`dminister,
-/// `w`ork. On the cluster: `s`tatus, `m`etrics, `v`iew, `j`oin, `o`perate, `R`oot.
+/// `w`ork, rea`d` values. On the cluster: `s`tatus, `m`etrics, `v`iew, `j`oin, `o`perate, `R`oot.
 #[rustfmt::skip]
 const ROLES: [(&str, [&str; 3], &str); 13] = [
-    ("unknown",          ["",       "",       ""],       ""),
-    ("acme/observer",    ["rli",    "rli",    ""],       "sm"),
-    ("acme/viewer",      ["rpli",   "rpli",   ""],       "sm"),
-    ("acme/producer",    ["rplc",   "rplc",   ""],       "sm"),
-    ("acme/admin",       ["rplica", "rplica", ""],       "sm"),
-    ("mailer",           ["rpw",    "",       ""],       "sm"),
-    ("payer",            ["",       "rpw",    ""],       "sm"),
-    ("other/admin",      ["",       "",       "rplica"], "sm"),
-    ("cluster-metrics",  ["",       "",       ""],       "m"),
-    ("cluster-join",     ["",       "",       ""],       "mj"),
-    ("cluster-viewer",   ["",       "",       ""],       "smv"),
-    ("cluster-operator", ["rplica", "rplica", "rplica"], "smvjo"),
-    ("cluster-admin",    ["rplica", "rplica", "rplica"], "smvjoR"),
+    ("unknown",          ["",        "",        ""],        ""),
+    ("acme/observer",    ["rli",     "rli",     ""],        "sm"),
+    ("acme/viewer",      ["rplid",   "rplid",   ""],        "sm"),
+    ("acme/producer",    ["rplcd",   "rplcd",   ""],        "sm"),
+    ("acme/admin",       ["rplicad", "rplicad", ""],        "sm"),
+    ("mailer",           ["rpw",     "",        ""],        "sm"),
+    ("payer",            ["",        "rpw",     ""],        "sm"),
+    ("other/admin",      ["",        "",        "rplicad"], "sm"),
+    ("cluster-metrics",  ["",        "",        ""],        "m"),
+    ("cluster-join",     ["",        "",        ""],        "mj"),
+    ("cluster-viewer",   ["",        "",        ""],        "smv"),
+    ("cluster-operator", ["rplicad", "rplicad", "rplicad"], "smvjo"),
+    ("cluster-admin",    ["rplicad", "rplicad", "rplicad"], "smvjoR"),
 ];
 
 /// The codes with which the server refuses a token that lacks a right.
@@ -136,6 +136,7 @@ fn right_of(group: Group, route: &str) -> Option<(char, bool)> {
         Group::Any if shows_payloads => ('p', true),
         Group::Any if route == "GET /v1/codeq/batches" => ('l', true),
         Group::Any => ('r', true),
+        Group::Producer if reads_values(route) => ('d', true),
         Group::Producer => ('c', true),
         Group::Admin => (if route.starts_with("GET") { 'i' } else { 'a' }, true),
         Group::Claim | Group::Heartbeat | Group::Abandon | Group::Nack | Group::Result | Group::Subscribe => {

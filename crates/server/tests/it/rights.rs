@@ -223,6 +223,11 @@ const REFUSALS: [(&str, u16, &str, &str); 14] = [
     ("hidden", 403, "payloads_hidden", ""),
 ];
 
+/// Whether a route of producers only reads values or channels.
+pub(crate) fn reads_values(route: &str) -> bool {
+    ["/values/read", "/values/members", "/channels/read"].iter().any(|end| route.ends_with(end))
+}
+
 /// Returns the word for one route. Some words in the tables of rights allow only a part of their group.
 fn word_for<'a>(word: &'a str, route: &str) -> &'a str {
     let path = route.strip_prefix("GET /v1/codeq/");
@@ -234,6 +239,8 @@ fn word_for<'a>(word: &'a str, route: &str) -> &'a str {
         "cluster" => (is_of_cluster, "tenant"),
         "lists" => (is_of_cluster || spans_tenants, "tenant"),
         "reads" => (route.starts_with("GET "), "reader"),
+        "values" => (reads_values(route), "reader"),
+        "nothing" => (false, if reads_values(route) { "hidden" } else { "reader" }),
         "outline" => (!shows_payloads, "hidden"),
         _ => (false, word),
     };
@@ -370,9 +377,9 @@ async fn each_token_has_its_rights() {
                                role    role    +"),
         ("tenant-admin",      "+       unknown unknown unknown unknown unknown unknown +       +       role    role    \
                                role    role    +"),
-        ("tenant-viewer",     "reader  unknown unknown unknown unknown unknown unknown +       reads   role    role    \
+        ("tenant-viewer",     "values  unknown unknown unknown unknown unknown unknown +       reads   role    role    \
                                role    role    +"),
-        ("observer",          "reader  unknown unknown unknown unknown unknown unknown outline reads   role    role    \
+        ("observer",          "nothing unknown unknown unknown unknown unknown unknown outline reads   role    role    \
                                role    role    +"),
         ("admin-by-scope",    "+       unknown unknown unknown unknown unknown unknown +       +       role    role    \
                                role    role    +"),
@@ -437,9 +444,9 @@ async fn each_role_of_a_rule_has_its_rights() {
         ("worker",                  "no-role", "+",       "+       admin   role    role    role    role    +"),
         ("producer worker",         "+",       "+",       "+       admin   role    role    role    role    +"),
         ("admin",                   "+",       "claims",  "+       +       role    role    role    role    +"),
-        ("viewer",                  "reader",  "claims",  "+       reads   role    role    role    role    +"),
-        ("observer",                "reader",  "claims",  "outline reads   role    role    role    role    +"),
-        ("observer cluster-viewer", "reader",  "claims",  "outline reads   +       role    role    role    +"),
+        ("viewer",                  "values",  "claims",  "+       reads   role    role    role    role    +"),
+        ("observer",                "nothing", "claims",  "outline reads   role    role    role    role    +"),
+        ("observer cluster-viewer", "nothing", "claims",  "outline reads   +       role    role    role    +"),
         ("cluster-metrics",         "tenant",  "claims",  "role    admin   role    role    role    role    +"),
         ("cluster-join",            "tenant",  "claims",  "role    admin   role    +       role    role    +"),
         ("cluster-viewer",          "tenant",  "claims",  "cluster admin   +       role    role    role    +"),

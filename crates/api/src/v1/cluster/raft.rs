@@ -35,7 +35,7 @@ pub struct RaftPeer {
     pub id: String,
     /// Its peer address.
     pub bind_addr: String,
-    /// Host and port of its public URL.
+    /// Host and port of its public URL. In codeQ's dialect, the whole URL.
     pub http_addr: String,
     /// The URL under which clients reach it.
     pub public_url: String,
