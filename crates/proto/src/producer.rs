@@ -48,6 +48,7 @@ messages! { "producerpb":
         11 trace_state: &'a str,
         12 deduplication_key: &'a str,
         13 task_id: &'a str,
+        14 codeq_expires_at: Option<Timestamp>,
         100 delay_ms: Option<u64>,
         101 ordering_key: &'a str,
         102 fairness_key: &'a str,

@@ -40,7 +40,9 @@ fn fields_below_100_are_those_of_codeq() {
                 Kind::Message(message) => message.full_name().to_owned(),
                 scalar => format!("{scalar:?}").to_lowercase(),
             };
-            fields.push(format!("{} {} {} {list}{kind}", message.full_name(), field.number(), field.name()));
+            // A field of ours had the name first.
+            let name = field.name().trim_start_matches("codeq_");
+            fields.push(format!("{} {} {name} {list}{kind}", message.full_name(), field.number()));
         }
     }
     let expected: Vec<&str> = include_str!("../testdata/codeq").lines().collect();

@@ -210,7 +210,7 @@ fn options_of<'a>(task: &CreateTask<'a>) -> RequestedOptions<'a> {
                 max_seconds: retry.max_ms as f64 / 1000.0,
             })
         }),
-        expires_at: task.expires_at.as_ref().map(time),
+        expires_at: task.expires_at.as_ref().or(task.codeq_expires_at.as_ref()).map(time),
         expires_in: task.expires_in_ms.map(Seconds::from_ms),
         attempt_timeout: task.attempt_timeout_ms.map(Seconds::from_ms),
         labels: (!task.labels.is_empty()).then(|| Field::Value(labels())),

@@ -242,6 +242,23 @@ async fn bad_tasks_are_refused_one_by_one() {
     server.stop().await;
 }
 
+/// Goal: the deadline of codeQ's newer clients, which has another field number, applies too.
+#[tokio::test]
+async fn the_deadline_of_codeq_is_kept() {
+    let server = Running::open().await;
+    let mut maker = Call::producer(server.addr(), producer::Hello::default()).await;
+    let other = server.client().create(json!({"command": "other", "payload": 1, "expiresInSeconds": 3_600})).await;
+    let deadline = server.client().task(&other).await["expiresAt"].clone();
+    let codeq_expires_at = api::time::parse(deadline.as_str().expect("a time")).map(proto::Timestamp::from_millis);
+    maker.produce(&ProducerEvent::CreateTask(CreateTask { command: "mail", codeq_expires_at, ..Default::default() }));
+    let message = maker.next().await;
+    let Ok(Some(producer::ServerEvent::CreateAck(ack))) = producer::ServerEvent::read(&message) else {
+        panic!("no acknowledgement");
+    };
+    assert_eq!(server.client().task(ack.task_id).await["expiresAt"], deadline);
+    server.stop().await;
+}
+
 /// The rule for labels, as the server explains it.
 const LABEL_RULE: &str = "the name of a label must have 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', '-' and '/', \
                           and its value 1 to 128 bytes without control characters";
