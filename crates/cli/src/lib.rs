@@ -1,7 +1,7 @@
 //! `codeq`: the server and its command line.
 //!
-//! `commands` lists all commands and runs each one, and `headings` groups them in the help. Their code is in folders by
-//! subject:
+//! `commands` lists all commands and runs each one, `headings` groups them in the help, and `mistakes` explains wrong
+//! arguments. The code of the commands is in folders by subject:
 //!
 //! | folder | commands |
 //! |---|---|
@@ -17,6 +17,7 @@
 //! |---|---|
 //! | `remote` | finds a server and a token, and sends requests |
 //! | `output` | writes to standard output and standard error; formats tables and fields |
+//! | `pipes` | `-` and other pipes in the place of a file |
 //! | `exit` | the exit statuses |
 //! | `interrupt` | says at Ctrl-C what continues without the command |
 //! | `duration`, `runtime`, `signals` | durations in flags, the asynchronous runtime, SIGINT and SIGTERM |
@@ -26,6 +27,7 @@
 
 mod commands;
 mod headings;
+mod mistakes;
 
 mod bench;
 mod cluster;
@@ -37,6 +39,7 @@ mod duration;
 mod exit;
 mod interrupt;
 mod output;
+mod pipes;
 mod remote;
 mod runtime;
 mod signals;
@@ -63,7 +66,7 @@ pub fn main() -> ExitCode {
         Some(given) => given.map(|cli| compat::run(&cli)),
         None => {
             let args = flags::accept_single_dashes(endpoint::move_options_after_command(args.into_iter()));
-            let matches = commands::definition().try_get_matches_from(args);
+            let matches = mistakes::parse(commands::definition(), &args);
             matches.and_then(|matches| Cli::from_arg_matches(&matches)).map(|cli| commands::run(cli.command))
         }
     };

@@ -69,7 +69,7 @@ impl AnyRequest {
         AnyRequest { method: Method::PATCH, ..AnyRequest::post(path, body, repeat) }
     }
 
-    /// Creates a PUT request. [`Client::upload`] supplies the body.
+    /// Creates a PUT request. [`Client::upload`](crate::Client::upload) supplies the body.
     pub fn put(path: &str) -> AnyRequest {
         AnyRequest { method: Method::PUT, ..AnyRequest::post(path, Bytes::new(), Repeat::IfDefinite) }
     }

@@ -34,8 +34,8 @@ pub struct Configuration {
     pub log: LogSettings,
     /// Name of this deployment.
     pub env: String,
-    /// The dialect, and the reason for it.
-    pub dialect: Notice,
+    /// The dialect, and the reason for it. `None` for the default.
+    pub dialect: Option<Notice>,
     /// Notices for the operator, in order.
     pub notices: Vec<Notice>,
 }

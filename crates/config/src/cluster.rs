@@ -85,10 +85,14 @@ pub(crate) fn decide(
     if let Some(token) = token.as_ref().filter(|_| recorded.is_none_or(|recorded| recorded.cluster == 0)) {
         check_authority(values, token, encryption.as_ref(), problems);
     }
+    // The default open mode on loopback does not open the cluster to a network.
+    let is_open_on_purpose = values.text("auth.mode") == "open" || values.flag("insecure");
+    let admits_anybody = access.auth.open.is_some() && (is_open_on_purpose || listen.ip().is_loopback());
     if secret.is_none() && encryption.is_none() && !listen.ip().is_loopback() {
+        let risk = if admits_anybody { "join the cluster and read all data" } else { "pose as a member" };
         let text = format!(
-            "the peer port {listen} has no authentication: every host that can connect to it can join the cluster and \
-             read all data; set cluster.peerCert or cluster.clusterSecret"
+            "the peer port {listen} has no authentication: every host that can connect to it can {risk}; set \
+             cluster.peerCert or cluster.clusterSecret, or cluster.raft = false for a single node"
         );
         notices.push(Notice { is_warning: !is_for_development(values), ..Notice::info(text) });
     }
@@ -97,7 +101,6 @@ pub(crate) fn decide(
     let mut addresses: Vec<String> = addresses.map(Address::to_string).collect();
     addresses.sort_unstable();
     addresses.dedup();
-    let is_open_on_purpose = values.text("auth.mode") == "open" || values.flag("insecure");
     let peers = PeerConfig {
         listen,
         advertise: advertise.to_string(),
@@ -110,8 +113,7 @@ pub(crate) fn decide(
         addresses,
         bootstrap: values.flag(BOOTSTRAP) && !is_existing(values),
         listed: values.nodes(LIST).into_iter().flat_map(BTreeMap::keys).cloned().collect(),
-        // The default open mode on loopback does not open the cluster to a network.
-        admits_anybody: access.auth.open.is_some() && (is_open_on_purpose || listen.ip().is_loopback()),
+        admits_anybody,
         promote_lag: values.number("cluster.promoteLag"),
         promote_after: values.duration("cluster.promoteAfter"),
         health_interval: values.duration("cluster.healthInterval"),

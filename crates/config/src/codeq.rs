@@ -707,7 +707,7 @@ impl Translated {
 
     fn tell(&mut self) {
         let kinds = [
-            (false, "codeQ settings in use", &self.mapped),
+            (false, "aliases in use", &self.mapped),
             (true, "codeQ settings that work differently here", &self.changed),
             (true, "codeQ settings without effect here", &self.ignored),
             (false, "redundant codeQ settings", &self.needless),

@@ -56,17 +56,17 @@ fn is_first_compose_file(used: &[Used]) -> bool {
         && find(used, "REQUEUE_INSPECT_LIMIT").is_none()
 }
 
-/// Names the dialect and the reason. An inferred dialect is a warning, because codeQ's compose files log only those.
-pub(crate) fn notice(values: &Values, inferred: Option<&Inferred>) -> Notice {
+/// Names the dialect and the reason, unless it is the default. An inferred dialect is a warning, because codeQ's
+/// compose files log only those.
+pub(crate) fn notice(values: &Values, inferred: Option<&Inferred>) -> Option<Notice> {
     let dialect = values.text("http.dialect");
     match inferred {
         Some(Inferred { reason, .. }) => {
-            Notice::warning(format!("the dialect is {dialect}, because {reason}; set http.dialect to choose it"))
+            Some(Notice::warning(format!("the dialect is {dialect}, because {reason}; set http.dialect to choose it")))
         }
-        None if values.is_given("http.dialect") => {
+        None => values.is_given("http.dialect").then(|| {
             let origin = &values.get("http.dialect").origin;
             Notice::info(format!("the dialect is {dialect}, because http.dialect is set ({origin})"))
-        }
-        None => Notice::info(format!("the dialect is {dialect}, because no setting describes a server of codeQ")),
+        }),
     }
 }

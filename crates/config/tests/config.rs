@@ -111,8 +111,9 @@ impl goldenscript::Runner for Script {
                 Err(refused) => out = refused.0.iter().map(|problem| format!("refused: {problem}\n")).collect(),
             },
             "dialect" => {
-                let notice = self.inputs.read().configuration()?.dialect;
-                out = format!("{}: {}\n", if notice.is_warning { "warning" } else { "info" }, notice.text);
+                if let Some(notice) = self.inputs.read().configuration()?.dialect {
+                    out = format!("{}: {}\n", if notice.is_warning { "warning" } else { "info" }, notice.text);
+                }
             }
             "log" => out = format!("{}\n", self.inputs.read().configuration()?.log.filter),
             other => return Err(format!("there is no command {other}").into()),

@@ -7,7 +7,7 @@ use std::path::Path;
 use base::{ScheduleTime, ShardId};
 use cluster::StorageError;
 pub use cluster::backup::{
-    Consistency, Manifest, NewFile, SavedGroup, Verdict, WholeFile, consistency, inspect, verify,
+    Consistency, Manifest, NewFile, SavedGroup, Verdict, WholeFile, consistency, inspect, verify, verify_stream,
 };
 pub use cluster::recovery::{CheckpointFile, Choice, NewCluster, Recovery, Survivor, checkpoint_file, choose};
 use queue::admission::Footprint;

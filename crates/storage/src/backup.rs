@@ -3,7 +3,7 @@
 //! The lengths and checksums of all parts are known before the first byte is written. So a backup can be streamed, and
 //! its first parts can hold the checksums of the others. The caller defines the content of the parts.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -229,6 +229,37 @@ pub struct Part {
     pub offset: u64,
     /// Length in bytes.
     pub length: u64,
+}
+
+/// What [`scan`] keeps of a part.
+pub struct ScannedPart {
+    /// SHA-256 of the whole part.
+    pub sha256: [u8; 32],
+    /// Its first bytes.
+    pub head: Vec<u8>,
+}
+
+/// Reads a backup once to its end, and returns its parts by name. `head_bytes` says how much to keep of a part.
+///
+/// # Errors
+/// The stream fails or is no tar file, or it has more than [`PARTS_MAX`] parts.
+pub fn scan(stream: impl Read, head_bytes: impl Fn(&str) -> u64) -> io::Result<BTreeMap<String, ScannedPart>> {
+    let (mut archive, mut parts, mut buffer) = (tar::Archive::new(stream), BTreeMap::new(), vec![0; CHUNK]);
+    for entry in archive.entries()? {
+        if parts.len() == PARTS_MAX {
+            return Err(io::Error::other(format!("it has more than {PARTS_MAX} parts")));
+        }
+        let (mut entry, mut head) = (entry?, Vec::new());
+        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        entry.by_ref().take(head_bytes(&name)).read_to_end(&mut head)?;
+        let mut hash = Sha256::new_with_prefix(&head);
+        while let length @ 1.. = entry.read(&mut buffer)? {
+            hash.update(&buffer[..length]);
+        }
+        parts.insert(name, ScannedPart { sha256: hash.finalize().into(), head });
+    }
+    io::copy(&mut archive.into_inner(), &mut io::sink())?;
+    Ok(parts)
 }
 
 /// An open backup file.

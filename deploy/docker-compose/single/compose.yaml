@@ -20,8 +20,9 @@ services:
     hostname: codeq
     environment:
       CODEQ_HTTP_DIALECT: native
-      RAFT: "false"
-    ports: ["8080:8080"]
+      CODEQ_RAFT: "false"
+    # The server needs no token. Configure credentials before you publish it on other addresses.
+    ports: ["127.0.0.1:8080:8080"]
     volumes: ["codeq-data:/var/lib/codeq"]
 
 volumes:

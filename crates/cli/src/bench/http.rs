@@ -92,7 +92,7 @@ impl Worker {
         if self.shared.args.workload == Workload::Create {
             samples.cycles += 1;
         }
-        let id = answer.text("id").context("the answer has an id")?;
+        let id = answer.text("id").context("the answer has no id")?;
         if !self.shared.args.no_verify {
             samples.ledger.created(id);
         }
@@ -131,9 +131,12 @@ impl Worker {
         connection: &mut Connection,
         claimed: &crate::bench::connection::Response,
     ) -> Result<()> {
-        let id = claimed.text("id").context("the answer has an id")?.to_owned();
-        let token = claimed.text("leaseToken").context("the answer has a lease token")?;
-        let body = format!("{{\"status\":\"COMPLETED\",\"result\":{{}},\"leaseToken\":\"{token}\"}}");
+        let id = claimed.text("id").context("the answer has no id")?.to_owned();
+        let body = match claimed.text("leaseToken") {
+            Some(token) => format!(r#"{{"status":"COMPLETED","result":{{}},"leaseToken":"{token}"}}"#),
+            // codeQ has no lease tokens.
+            None => r#"{"status":"COMPLETED","result":{}}"#.into(),
+        };
         let begun = self.begin().await;
         let path = format!("/v1/codeq/tasks/{id}/result");
         connection.post(Role::Worker, &path, body.into()).await?.expect(&[200])?;
@@ -162,7 +165,7 @@ impl Worker {
         let ((claimed, woken), created) = both.await;
         let (created, acknowledged) = created?;
         let claimed = claimed?.expect(&[200])?;
-        let id = created.text("id").context("the answer has an id")?.to_owned();
+        let id = created.text("id").context("the answer has no id")?.to_owned();
         let took = woken.saturating_duration_since(acknowledged);
         self.samples.borrow_mut().note_hand_over(took, (!self.shared.args.no_verify).then_some(id.as_str()));
         self.complete(connection, &claimed).await

@@ -91,7 +91,7 @@ async fn read_back(target: &Target, unchecked: &RefCell<Vec<(u128, bool)>>, verd
         if answer.status == 404 {
             verdict.missing += 1;
             verdict.example.get_or_insert(id);
-        } else if completed && answer.text("status").context("a task has a status")? != "COMPLETED" {
+        } else if completed && answer.text("status").context("a task has no status")? != "COMPLETED" {
             verdict.not_completed += 1;
             verdict.example.get_or_insert(id);
         }

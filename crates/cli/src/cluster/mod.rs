@@ -4,7 +4,7 @@
 //! |---|---|
 //! | state | `members`, `status`, `health`, `check`, `wait`, `which_endpoint` |
 //! | changes | `join`, `membership`, `leader`, `token` |
-//! | data | `snapshot`, `checkpoint` |
+//! | data | `snapshot`, `snapshot_stream`, `checkpoint` |
 //! | diagnosis | `history`, `timeline`, `monitor`, `debug`, `explain` |
 //! | shared | `action` sends a change; `format` and `json` serve the output |
 
@@ -23,6 +23,7 @@ pub(crate) mod members;
 pub(crate) mod membership;
 pub(crate) mod monitor;
 pub(crate) mod snapshot;
+mod snapshot_stream;
 pub(crate) mod status;
 mod time;
 mod timeline;

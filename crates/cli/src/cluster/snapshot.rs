@@ -1,21 +1,24 @@
 //! `codeq snapshot`: saves, inspects, verifies and restores backups of a cluster.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Deserialize;
-use server::offline;
 use server::offline::{Consistency, Manifest, NewFile, SavedGroup};
+use server::{StorageError, offline};
 
 use crate::cluster::checkpoint::trigger;
+use crate::cluster::snapshot_stream::SnapshotStream;
 use crate::exit::{CHECK_FAILED, failed, usage_error};
 use crate::interrupt::Notice;
 use crate::local::environment::Settings;
 use crate::local::new_cluster::{next_steps, now};
 use crate::output;
 use crate::output::table::columns;
+use crate::pipes::{InputFile, is_stdout};
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::response::{report_failure, report_refusal};
 
@@ -25,7 +28,9 @@ pub(crate) enum SnapshotCommand {
     ///
     /// The file is a tar archive with one SQLite database per shard. It contains every write that was acknowledged
     /// before the command started.
-    #[command(after_help = "Example:\n  codeq snapshot save backup.tar")]
+    #[command(
+        after_help = "Examples:\n  codeq snapshot save backup.tar\n  codeq snapshot save - | gzip > backup.tar.gz"
+    )]
     Save(SaveArgs),
     /// Show the contents of a backup. Needs no server.
     #[command(after_help = "Example:\n  codeq snapshot inspect backup.tar")]
@@ -49,7 +54,7 @@ pub(crate) enum SnapshotCommand {
 
 #[derive(Args)]
 pub(crate) struct SaveArgs {
-    /// File to create.
+    /// File to create, or `-` for standard output.
     file: PathBuf,
     /// Save the data of this server without contacting the leader; works without a leader. The backup is marked as
     /// local.
@@ -61,7 +66,7 @@ pub(crate) struct SaveArgs {
 
 #[derive(Args)]
 pub(crate) struct FileArgs {
-    /// Backup file.
+    /// Backup file, or `-` for standard input.
     file: PathBuf,
     /// Output format.
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
@@ -79,7 +84,7 @@ enum OutputFormat {
 
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
-    /// Backup file.
+    /// Backup file, or `-` for standard input.
     file: PathBuf,
     /// Data directory, which must be empty or missing. Default: CODEQ_DATA_DIR.
     #[arg(long, value_name = "DIR")]
@@ -96,31 +101,59 @@ pub(crate) struct RestoreArgs {
 
 pub(crate) fn run(command: SnapshotCommand) -> ExitCode {
     match command {
+        SnapshotCommand::Save(args) if is_stdout(&args.file) => save_to_stdout(&args),
         SnapshotCommand::Save(args) => save(&args),
-        SnapshotCommand::Inspect(args) => inspect(&args),
-        SnapshotCommand::Verify(args) => verify(&args),
+        SnapshotCommand::Inspect(args) => with_input(&args.file, |file| inspect(file, args.output)),
+        SnapshotCommand::Verify(args) => with_input(&args.file, |file| verify(file, args.output)),
+        SnapshotCommand::Restore(args) if args.yes => {
+            with_input(&args.file, |file| restore_online(file, &args.endpoint))
+        }
         SnapshotCommand::Restore(args) => restore(args),
         SnapshotCommand::Trigger(endpoint) => trigger(&endpoint),
     }
 }
 
-fn save(args: &SaveArgs) -> ExitCode {
+fn with_input(name: &Path, command: impl FnOnce(&Path) -> ExitCode) -> ExitCode {
+    InputFile::named(name).map_or_else(|error| report_failure(&error), |input| command(input.path()))
+}
+
+/// Downloads a backup, or reports why that failed.
+fn download(args: &SaveArgs, to: &mut dyn Write) -> Result<(), ExitCode> {
     let path = if args.local { "/cluster/snapshot?local" } else { "/cluster/snapshot" };
+    let endpoint = if args.local { &args.endpoint.in_order() } else { &args.endpoint };
+    match endpoint.download(path, to, time_for(stored_bytes(endpoint).unwrap_or(0))) {
+        Ok(response) if response.status == 200 => Ok(()),
+        Ok(response) => Err(report_refusal(&response)),
+        Err(error) => Err(report_failure(&error)),
+    }
+}
+
+fn save_to_stdout(args: &SaveArgs) -> ExitCode {
+    let saved = SnapshotStream::open().and_then(|mut stream| {
+        if let Err(status) = download(args, &mut stream) {
+            return Ok(status);
+        }
+        let (manifest, consistency) = stream.finish()?;
+        output::note(&format!("saved {}", summary(&manifest)));
+        warn_unless_consistent(Ok(consistency));
+        Ok(ExitCode::SUCCESS)
+    });
+    saved.unwrap_or_else(|error| report_failure(&error))
+}
+
+fn save(args: &SaveArgs) -> ExitCode {
     let mut file = match NewFile::create(&args.file) {
         Ok(file) => file,
         Err(error) => return failed(&error.to_string()),
     };
-    let endpoint = if args.local { &args.endpoint.in_order() } else { &args.endpoint };
-    match endpoint.download(path, &mut file, time_for(stored_bytes(endpoint).unwrap_or(0))) {
-        Ok(response) if response.status == 200 => {}
-        Ok(response) => return report_refusal(&response),
-        Err(error) => return report_failure(&error),
+    if let Err(status) = download(args, &mut file) {
+        return status;
     }
     let manifest = verified_manifest(file.partial());
     match manifest.and_then(|manifest| file.finish().map(|()| manifest).map_err(|error| error.to_string())) {
         Ok(manifest) => {
             output::data(&format!("saved {}: {}", args.file.display(), summary(&manifest)));
-            warn_unless_consistent(&args.file);
+            warn_unless_consistent(offline::consistency(&args.file));
             ExitCode::SUCCESS
         }
         Err(error) => failed(&error),
@@ -142,8 +175,8 @@ fn stored_bytes(endpoint: &EndpointArgs) -> Option<u64> {
 }
 
 /// Warns if the batches in a backup may not continue after a restore.
-fn warn_unless_consistent(file: &Path) {
-    let cause = match offline::consistency(file) {
+fn warn_unless_consistent(consistency: Result<Consistency, StorageError>) {
+    let cause = match consistency {
         Ok(Consistency::Consistent) => return,
         Ok(Consistency::Inconsistent) => "a shard of this backup lags behind the others".to_owned(),
         Ok(Consistency::Unknown) => "an earlier release made this backup, with each shard at another moment".to_owned(),
@@ -186,13 +219,13 @@ fn summary(manifest: &Manifest) -> String {
     )
 }
 
-fn inspect(args: &FileArgs) -> ExitCode {
-    let manifest = match offline::inspect(&args.file) {
+fn inspect(file: &Path, format: OutputFormat) -> ExitCode {
+    let manifest = match offline::inspect(file) {
         Ok(manifest) => manifest,
         Err(error) => return failed(&error.to_string()),
     };
-    warn_unless_consistent(&args.file);
-    if args.output == OutputFormat::Json {
+    warn_unless_consistent(offline::consistency(file));
+    if format == OutputFormat::Json {
         output::data(&serde_json::to_string(&manifest).unwrap_or_default());
         return ExitCode::SUCCESS;
     }
@@ -230,13 +263,13 @@ fn inspect(args: &FileArgs) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn verify(args: &FileArgs) -> ExitCode {
-    let verdicts = match offline::verify(&args.file) {
+fn verify(file: &Path, format: OutputFormat) -> ExitCode {
+    let verdicts = match offline::verify(file) {
         Ok(verdicts) => verdicts,
         Err(error) => return failed(&error.to_string()),
     };
     let is_sound = verdicts.iter().all(|verdict| verdict.problem.is_none());
-    if args.output == OutputFormat::Json {
+    if format == OutputFormat::Json {
         let body = serde_json::json!({ "ok": is_sound, "parts": verdicts });
         output::data(&body.to_string());
     } else {
@@ -260,13 +293,13 @@ struct ClusterStatus {
 /// Time limit for the server to distribute a backup to all voters, in addition to the time for its size.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-fn restore_online(args: &RestoreArgs) -> ExitCode {
+fn restore_online(file: &Path, endpoint: &EndpointArgs) -> ExitCode {
     // Verify the backup before sending it.
-    let manifest = match verified_manifest(&args.file) {
+    let manifest = match verified_manifest(file) {
         Ok(manifest) => manifest,
         Err(error) => return failed(&error),
     };
-    let status = match args.endpoint.get("/cluster/status") {
+    let status = match endpoint.get("/cluster/status") {
         Ok(response) if response.status == 200 => response,
         Ok(response) => return report_refusal(&response),
         Err(error) => return report_failure(&error),
@@ -281,10 +314,10 @@ fn restore_online(args: &RestoreArgs) -> ExitCode {
     let _notice =
         Notice::new("if the server has the whole file, it still restores it; check with codeq cluster events".into());
     let longest = RESTORE_TIMEOUT + time_for(manifest.groups.iter().map(|group| group.bytes).sum());
-    match args.endpoint.upload(&format!("/cluster/snapshot?confirm={cluster}"), &args.file, longest) {
+    match endpoint.upload(&format!("/cluster/snapshot?confirm={cluster}"), file, longest) {
         Ok(response) if response.status == 200 => {
             output::data(&format!("restored {}, into cluster {cluster}", summary(&manifest)));
-            warn_unless_consistent(&args.file);
+            warn_unless_consistent(offline::consistency(file));
             ExitCode::SUCCESS
         }
         Ok(response) => report_refusal(&response),
@@ -293,9 +326,6 @@ fn restore_online(args: &RestoreArgs) -> ExitCode {
 }
 
 fn restore(args: RestoreArgs) -> ExitCode {
-    if args.yes {
-        return restore_online(&args);
-    }
     let settings = Settings::of_environment();
     let Some(directory) = args.data_dir.or_else(|| settings.given_data_dir()) else {
         return usage_error(
@@ -303,15 +333,17 @@ fn restore(args: RestoreArgs) -> ExitCode {
              data of the running cluster",
         );
     };
-    let restored = offline::inspect(&args.file).and_then(|manifest| {
-        let node = args.node_id.or_else(|| settings.node_id()).unwrap_or(manifest.node);
-        offline::restore(&args.file, &directory, &node, now())
-    });
+    with_input(&args.file, |file| restore_offline(file, &directory, args.node_id.or_else(|| settings.node_id())))
+}
+
+fn restore_offline(file: &Path, directory: &Path, node: Option<String>) -> ExitCode {
+    let restored = offline::inspect(file)
+        .and_then(|manifest| offline::restore(file, directory, &node.unwrap_or(manifest.node), now()));
     match restored {
         Ok((cluster, manifest)) => {
             output::data(&format!("restored {}", summary(&manifest)));
-            warn_unless_consistent(&args.file);
-            output::data(&next_steps(&cluster, &directory));
+            warn_unless_consistent(offline::consistency(file));
+            output::data(&next_steps(&cluster, directory));
             ExitCode::SUCCESS
         }
         Err(error) => failed(&error.to_string()),

@@ -10,6 +10,22 @@ use config::kinds::Kind;
 use config::show::explain;
 use config::table::{Default, FLAG_ALIASES, SECTIONS, Section, Setting, by_flag, setting, settings};
 
+/// The flags that `-h` shows. `--help` has all.
+const COMMON: [&str; 12] = [
+    "config",
+    "data-dir",
+    "log-level",
+    "http-addr",
+    "http-cert",
+    "http-key",
+    "backup-dir",
+    "node-id",
+    "initial-cluster",
+    "join",
+    "cluster-secret-file",
+    "memory-budget",
+];
+
 /// Adds the second dash to long flags of `codeq serve` that have only one, as in Go programs: `-data-dir PATH`.
 pub(crate) fn accept_single_dashes(mut args: Vec<OsString>) -> Vec<OsString> {
     if args.get(1).is_some_and(|command| command == "serve") {
@@ -87,6 +103,7 @@ fn flag(setting: &'static Setting) -> Arg {
         .action(ArgAction::Set)
         .allow_hyphen_values(true)
         .value_parser(value_of)
+        .hide_short_help(!COMMON.contains(&setting.flag().as_str()))
         .help(format!("{meaning}{default}"))
         .long_help(format!("{}{default}", explain(setting)));
     // Without a value, the flag means `true`.

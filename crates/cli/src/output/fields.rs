@@ -72,6 +72,10 @@ pub(crate) fn items<'a>(object: &'a str, name: &str) -> Vec<&'a str> {
 fn select<'a>(item: &'a str, name: &str) -> Option<&'a str> {
     match name {
         "id" => ID_MEMBERS.iter().find_map(|member| find(item, member)),
+        // The headings of tables are in upper case.
+        _ if name == name.to_uppercase() && name != name.to_lowercase() => {
+            find(item, name).or_else(|| select(item, &name.to_lowercase()))
+        }
         _ => find(item, name).or_else(|| find(item, names::in_json(name)?)),
     }
 }
@@ -134,6 +138,7 @@ mod tests {
     #[test]
     fn a_field_also_has_the_name_that_tables_show() {
         check(r#"{"command":"mail","dlq":2}"#, "queue,command,dead,leased", "mail\tmail\t2\t");
+        check(r#"{"taskId":"t","command":"mail"}"#, "ID,QUEUE,OTHER", "t\tmail\t");
     }
 
     /// Goal: no value can start another line or column, or control the terminal.

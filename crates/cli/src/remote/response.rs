@@ -25,6 +25,9 @@ impl From<client::Answer> for Response {
 /// Reports that no server responded, or why no request could be sent.
 pub(crate) fn report_failure(error: &anyhow::Error) -> ExitCode {
     output::note(&format!("error: {error:#}"));
+    if let Some(hint) = error.downcast_ref().and_then(wording::hint) {
+        output::note(&format!("hint: {hint}"));
+    }
     error.downcast_ref().map_or(ExitCode::FAILURE, |error: &Error| ExitCode::from(status_of(error)))
 }
 

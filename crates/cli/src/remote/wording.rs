@@ -100,6 +100,16 @@ pub(crate) fn of_error(error: &Error) -> String {
     }
 }
 
+/// What the user can do about an error.
+pub(crate) fn hint(error: &Error) -> Option<String> {
+    match error {
+        Error::Unavailable(why) if why.starts_with("no server answers") => {
+            Some("codeq dev starts a test server; --endpoints or CODEQ_ENDPOINTS names another one".into())
+        }
+        _ => error.problem().and_then(|problem| Some(with_flag_names(problem.hint.as_ref()?, &problem.code, ""))),
+    }
+}
+
 /// Like [`of_error`], for a request that the user has written as JSON. Its fields are not flags.
 pub(crate) fn of_json_error(error: &Error) -> String {
     match error.problem() {

@@ -90,10 +90,8 @@ impl CommandError {
             CommandError::JsonRequest(error) => output::note(&format!("error: {}", wording::of_json_error(error))),
             CommandError::Request(error) => {
                 output::note(&format!("error: {}", wording::of_error(error)));
-                if let Some((problem, hint)) =
-                    error.problem().and_then(|problem| Some((problem, problem.hint.as_ref()?)))
-                {
-                    output::note(&format!("hint: {}", wording::with_flag_names(hint, &problem.code, "")));
+                if let Some(hint) = wording::hint(error) {
+                    output::note(&format!("hint: {hint}"));
                 }
             }
         }

@@ -3,12 +3,16 @@
 use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use serde_json::value::RawValue;
 
-/// The JSON value in `text`, or from standard input if `text` is `-`.
-pub(crate) fn read_json(text: &str) -> anyhow::Result<Box<RawValue>> {
+/// The JSON value in `text`, or from standard input if `text` is `-`. `what` names it in an error.
+pub(crate) fn read_json(what: &str, text: &str) -> anyhow::Result<Box<RawValue>> {
     let given = if text == "-" { read_stdin()? } else { text.to_owned() };
+    ensure!(
+        !given.trim().is_empty(),
+        "the {what} is missing; give JSON such as '{{}}' as an argument, or on standard input"
+    );
     parse(&given).map_err(|error| {
         if Path::new(text).is_file() {
             anyhow!("{error}\nhint: to read the file, replace its name with: - < {text}")
@@ -54,7 +58,7 @@ mod tests {
 
     #[test]
     fn a_hint_fits_its_mistake() {
-        let error = |text: &str| read_json(text).unwrap_err().to_string();
+        let error = |text: &str| read_json("payload", text).unwrap_err().to_string();
         assert_eq!(error("\n{\"a\":\n[1,]}"), "invalid JSON (trailing comma at line 3 column 4): [1,]}");
         assert!(error("hello").contains("double quotes"));
         assert!(error("Cargo.toml").ends_with("- < Cargo.toml"));

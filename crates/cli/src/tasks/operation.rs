@@ -12,7 +12,7 @@ use crate::interrupt::Notice;
 use crate::output;
 use crate::output::escape::escaped_line;
 use crate::output::progress::Progress;
-use crate::output::record::Record;
+use crate::output::record::{Format, Record};
 use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
 use crate::tasks::filter::as_object;
@@ -126,7 +126,28 @@ pub(crate) async fn run_bulk(
         return print(&args.call, &begun);
     }
     print_warnings(&begun);
-    follow(client, &begun.json::<Operation<String>>()?.operation_id, &args.call, true).await
+    let answer = wait_for_end(client, &begun.json::<Operation<String>>()?.operation_id).await?;
+    let ended: Operation<String> = answer.json()?;
+    match redrive_sentence(&ended).filter(|_| args.call.format() == Format::Table) {
+        Some(sentence) => {
+            output::data(&sentence);
+            notes(&ended).iter().for_each(|note| output::note(note));
+        }
+        None => print(&args.call, &answer)?,
+    }
+    check_state(&ended, true)
+}
+
+/// The result of a redrive that has succeeded.
+fn redrive_sentence(operation: &Operation<String>) -> Option<String> {
+    let changed = match operation.changed {
+        0 => "no task was returned to its queue".into(),
+        1 => "1 task is back in its queue".into(),
+        many => format!("{many} tasks are back in their queues"),
+    };
+    let skipped = if operation.skipped == 0 { String::new() } else { format!("; {} skipped", operation.skipped) };
+    (operation.kind == "dlq.redrive" && operation.state == "SUCCEEDED" && !operation.dry_run)
+        .then(|| changed + &skipped)
 }
 
 /// Starts a bulk operation and waits for its end, without printing it.

@@ -160,7 +160,7 @@ impl ScheduleArgs {
 async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
     let ScheduleArgs { command, name, .. } = &args.target;
     warn_if_similar(&client, command).await;
-    let task = args.options.add_to(NewTask::new(command, &read_json(&args.payload)?)?);
+    let task = args.options.add_to(NewTask::new(command, &read_json("payload", &args.payload)?)?);
     let mut schedule = match (&args.cron, args.every) {
         (Some(cron), _) => NewSchedule::cron(name, cron, task),
         (None, every) => NewSchedule::every(name, every.unwrap_or_default(), task),

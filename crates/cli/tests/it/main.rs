@@ -25,6 +25,7 @@ mod operate;
 mod other_names;
 mod other_versions;
 mod output;
+mod pipes;
 mod process;
 mod released;
 mod resources;

@@ -257,3 +257,15 @@ fn the_log_names_the_dialect_and_what_a_reload_does_not_apply() {
     server.wait_for("these changed settings need a restart: limits.batchClaim\"");
     assert_eq!(server.stop(Signal::SIGTERM).status, Some(0));
 }
+
+/// Goal: a newcomer sees a dozen flags, and no line about codeQ.
+#[test]
+fn the_first_start_is_quiet() {
+    let flags = |help| run(&["serve", help], &[]).output.lines().filter(|line| line.starts_with("      --")).count();
+    assert!(flags("-h") == 12 && flags("--help") > 150);
+    let mut server =
+        Codeq::start(&["serve", "--http-addr", "127.0.0.1:0", "--storage", "memory"], &[("LOG_LEVEL", "info")]);
+    server.wait_for("server.started");
+    let end = server.stop(Signal::SIGTERM);
+    assert!(end.output.contains("LOG_LEVEL sets log.level") && !end.output.contains("codeQ"), "{end:?}");
+}

@@ -1,7 +1,7 @@
 //! `codeq task`.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::thread::JoinHandle;
 
 use nix::sys::signal::Signal;
@@ -72,17 +72,21 @@ impl MemoryServer {
     }
 
     pub(crate) fn start_with_input(&self, args: &[&str], input: impl Into<Vec<u8>>) -> JoinHandle<Output> {
-        let mut command = codeq(args, &[("CODEQ_ENDPOINTS", &self.url)]);
-        let mut child = command.stdin(Stdio::piped()).spawn().expect("the program can be run");
-        let (mut stdin, input) = (child.stdin.take().expect("it is piped"), input.into());
-        // The command prints while it reads.
-        std::thread::spawn(move || stdin.write_all(&input).expect("it reads"));
-        std::thread::spawn(move || child.wait_with_output().expect("it can be waited for"))
+        feed(codeq(args, &[("CODEQ_ENDPOINTS", &self.url)]), input)
     }
 
     pub(crate) fn stop(self) {
         assert_eq!(self.server.stop(Signal::SIGTERM).status, Some(0));
     }
+}
+
+/// Starts a command with this standard input.
+pub(crate) fn feed(mut command: Command, input: impl Into<Vec<u8>>) -> JoinHandle<Output> {
+    let mut child = command.stdin(Stdio::piped()).spawn().expect("the program can be run");
+    let (mut stdin, input) = (child.stdin.take().expect("it is piped"), input.into());
+    // The command prints while it reads.
+    std::thread::spawn(move || stdin.write_all(&input).expect("it reads"));
+    std::thread::spawn(move || child.wait_with_output().expect("it can be waited for"))
 }
 
 /// Goal: each step of the life of a task changes the counts of its queue.
@@ -163,6 +167,13 @@ fn exit_statuses_tell_what_went_wrong() {
         (&["task", "watch", &id, "--for", "0s"], 10, "the task did not finish"),
         (&["task", "complete", &id, "--lease-token", "x"], 11, "lease_lost"),
         (&["task", "create", "no such name", "1"], 1, "invalid_command"),
+        (&["task", "get", ""], 2, "<ID> is empty"),
+        (&["queue", "get", ""], 2, "<QUEUE> is empty"),
+        (&["queue", "create", "mail"], 2, "the first task creates its queue"),
+        (&["worker", "run", "mail", "sed", "s/a/b/"], 2, "a program follows after --"),
+        (&["task", "create", "mail", ""], 1, "the payload is missing"),
+        (&["status", "--endpoints", "http://127.0.0.1:1"], 3, "hint: codeq dev starts a test server"),
+        (&["dlq", "redrive", "mail"], 0, "no task was returned to its queue"),
         (&["task", "create", "mail", "hello"], 1, "invalid JSON"),
         (&["task", "create", "mail", "1", "--priority", "10"], 2, "--priority"),
         (&["task", "get", &id, "--endpoints", "ftp://a"], 1, "http://"),

@@ -11,7 +11,7 @@ use data_encoding::HEXLOWER;
 use replica::forming::ClusterId;
 use replica::{CheckpointHold, NodeControl};
 use storage::StorageError;
-use storage::backup::{Backup, BackupFile, Content, NewFile};
+use storage::backup::{Backup, BackupFile, Content, NewFile, scan};
 use storage::checkpoint::{Outgoing, Pinned};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -291,15 +291,18 @@ pub fn inspect(path: &Path) -> Result<Manifest, StorageError> {
 /// # Errors
 /// The file cannot be read, is not a backup, or has a damaged manifest.
 pub fn consistency(path: &Path) -> Result<Consistency, StorageError> {
-    let ManifestFile { manifest, consistent } = read_manifest(&BackupFile::open(path)?)?;
+    Ok(consistency_of(&read_manifest(&BackupFile::open(path)?)?))
+}
+
+fn consistency_of(ManifestFile { manifest, consistent }: &ManifestFile) -> Consistency {
     // Shards send messages since 0.3.
     let has_no_messages = ["0.1.", "0.2."].iter().any(|release| manifest.build.starts_with(release));
-    Ok(match consistent {
+    match consistent {
         Some(true) => Consistency::Consistent,
         Some(false) => Consistency::Inconsistent,
         None if has_no_messages => Consistency::Consistent,
         None => Consistency::Unknown,
-    })
+    }
 }
 
 pub(crate) fn manifest_of(file: &BackupFile) -> Result<Manifest, StorageError> {
@@ -351,6 +354,25 @@ pub fn verify(path: &Path) -> Result<Vec<Verdict>, StorageError> {
         }
     }
     Ok(verdicts)
+}
+
+/// Verifies the checksums of a backup that can be read only once. Needs no space, and does not check the rows.
+///
+/// # Errors
+/// The stream fails, or a part is missing or damaged.
+pub fn verify_stream(stream: impl Read) -> io::Result<(Manifest, Consistency)> {
+    let parts = scan(stream, |name| if [MANIFEST, SUMS].contains(&name) { MANIFEST_BYTES_MAX } else { 0 })?;
+    let part = |name: &str| parts.get(name).ok_or_else(|| io::Error::other(format!("{name} is missing")));
+    let sums = String::from_utf8_lossy(&part(SUMS)?.head);
+    let verified = |name: &str| {
+        let found = part(name)?;
+        let is_listed = sums.lines().any(|line| line == format!("{}  {name}", HEXLOWER.encode(&found.sha256)));
+        is_listed.then_some(found).ok_or_else(|| io::Error::other(format!("{name} differs from its checksum")))
+    };
+    let contents = ManifestFile::decode(&verified(MANIFEST)?.head).map_err(io::Error::other)?;
+    contents.manifest.groups.iter().try_for_each(|group| verified(&group.file).map(drop))?;
+    let consistency = consistency_of(&contents);
+    Ok((contents.manifest, consistency))
 }
 
 /// Compares every part of a backup file with its checksum. The checksum of a group is in the manifest and in

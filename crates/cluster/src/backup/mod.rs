@@ -20,7 +20,7 @@ pub(crate) mod state;
 pub(crate) mod test_load;
 pub(crate) mod transfer;
 
-pub use archive::{NoBackup, Taken, consistency, inspect, verify};
+pub use archive::{NoBackup, Taken, consistency, inspect, verify, verify_stream};
 pub use consistency::Consistency;
 pub use scheduled::{kept, trim};
 pub use storage::backup::{NewFile, WholeFile};

@@ -38,6 +38,12 @@ pub(crate) fn dev(args: &DevArgs) -> ExitCode {
         ));
         return ExitCode::FAILURE;
     }
+    if std::process::id() == 1 {
+        output::note(
+            "warning: a published port does not reach the loopback address of this container; run the image without \
+             the argument dev, or with --network host",
+        );
+    }
     if args.nodes == 1 { run_single(args) } else { cluster::run(args) }
 }
 

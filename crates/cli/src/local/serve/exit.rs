@@ -9,7 +9,7 @@ pub(super) const FAILED: u8 = 1;
 pub(super) const NOT_ADMITTED: u8 = 3;
 
 /// The settings do not fit the data directory.
-const SETTINGS_REFUSED: u8 = 2;
+pub(super) const SETTINGS_REFUSED: u8 = 2;
 
 /// The node was removed from its cluster permanently.
 pub(super) const RETIRED: u8 = 7;

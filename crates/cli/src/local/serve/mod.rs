@@ -3,6 +3,7 @@
 mod banner;
 mod exit;
 mod memory;
+mod owner;
 
 use std::convert::Infallible;
 use std::process::ExitCode;
@@ -21,7 +22,7 @@ use crate::local::config::report_invalid;
 use crate::local::flags::SettingFlags;
 use crate::local::logs::Log;
 use crate::local::serve::banner::{started, welcome};
-use crate::local::serve::exit::{FAILED, NOT_ADMITTED, RETIRED, status};
+use crate::local::serve::exit::{FAILED, NOT_ADMITTED, RETIRED, SETTINGS_REFUSED, status};
 use crate::local::serve::memory::{release_memory_regularly, respect_data_limit};
 use crate::signals::{Signals, StopReason};
 
@@ -67,11 +68,16 @@ fn run_logged(
     inputs: Option<Inputs>,
     ready: impl FnOnce(&Server),
 ) -> ExitCode {
+    let data = &configuration.settings.node.data;
+    if let Some(why) = owner::refusal(data) {
+        log.fatal(&why);
+        return ExitCode::from(SETTINGS_REFUSED);
+    }
     // Huge pages would increase the memory for an idle stream from 30 to 45 KiB.
     system::disable_huge_pages();
     release_memory_regularly();
     system::raise_descriptor_limit();
-    for Notice { is_warning, text, .. } in configuration.notices.iter().chain([&configuration.dialect]) {
+    for Notice { is_warning, text, .. } in configuration.notices.iter().chain(&configuration.dialect) {
         if *is_warning {
             tracing::warn!(target: LOG_TARGET, event = "config.notice", "{text}");
         } else {
@@ -126,6 +132,10 @@ fn run_logged(
             ExitCode::from(RETIRED)
         }
         ServerEnd::Failed(exit) => {
+            if let Some(command) = owner::remedy(&exit, data) {
+                log.fatal(&format!("{exit}; as root, run {command} (for a container, with the path on its host)"));
+                return ExitCode::from(FAILED);
+            }
             log.fatal(&exit);
             ExitCode::from(status(&exit))
         }

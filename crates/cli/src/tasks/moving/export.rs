@@ -16,6 +16,7 @@ use serde_json::value::RawValue;
 
 use crate::interrupt::Notice;
 use crate::output;
+use crate::pipes::{is_stdout, stdout};
 use crate::remote::endpoint::EndpointArgs;
 use crate::tasks::call::{CommandError, call};
 use crate::tasks::moving::file::{JsonText, Line, Schedule, Writer};
@@ -29,7 +30,7 @@ const RULE: [&str; 8] = ["cron", "intervalSeconds", "timeZone", "missed", "overl
 
 #[derive(Args)]
 pub(crate) struct ExportArgs {
-    /// File to create, in the JSON Lines format. It must not exist.
+    /// File to create, in the JSON Lines format. It must not exist. `-` means standard output.
     file: PathBuf,
     /// Export only this queue. Can be given several times.
     #[arg(long = "queue", value_name = "QUEUE")]
@@ -44,6 +45,9 @@ pub(crate) struct ExportArgs {
 pub(crate) fn export(args: &ExportArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
         check_reads_all(&client, &args.queues).await?;
+        if is_stdout(&args.file) {
+            return Export { client: &client, args }.write(Writer::begin(stdout()?)?).await;
+        }
         let file = Writer::create(&args.file)?;
         let _notice = Notice::new(format!("{} is incomplete; delete it and repeat the command", args.file.display()));
         let written = Export { client: &client, args }.write(file).await;
@@ -128,7 +132,8 @@ impl Export<'_> {
         }
         self.check_unchanged(&queues).await?;
         file.finish()?;
-        output::data(&format!("exported: tasks {tasks}, policies {}, schedules {}", policies.len(), schedules.len()));
+        let report = if is_stdout(&self.args.file) { output::note } else { output::data };
+        report(&format!("exported: tasks {tasks}, policies {}, schedules {}", policies.len(), schedules.len()));
         output::note(
             "note: imported tasks get new IDs; ended tasks, histories, batches, subscriptions, and the limits and \
              quota of the tenant do not move",
@@ -171,7 +176,8 @@ impl Export<'_> {
         if live_tasks(queue) == 0 {
             return Ok(0);
         }
-        let directory = self.args.file.with_file_name(".");
+        let directory =
+            if is_stdout(&self.args.file) { std::env::temp_dir() } else { self.args.file.with_file_name(".") };
         QueueExport::new(self.client, file, &directory, name, self.args.force)?.run().await
     }
 

@@ -129,8 +129,12 @@ impl Writer {
     /// Begins a new file, which only its owner can read.
     pub(super) fn create(path: &Path) -> anyhow::Result<Writer> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path);
-        let file = BufWriter::new(file.with_context(|| format!("cannot create {}", path.display()))?);
-        let mut writer = Writer { file, counts: LineCounts::default() };
+        Writer::begin(file.with_context(|| format!("cannot create {}", path.display()))?)
+    }
+
+    /// Begins an export in an open file or a pipe.
+    pub(super) fn begin(file: File) -> anyhow::Result<Writer> {
+        let mut writer = Writer { file: BufWriter::new(file), counts: LineCounts::default() };
         writer.write(&Line::Begin { format: FORMAT })?;
         Ok(writer)
     }
@@ -144,7 +148,8 @@ impl Writer {
     /// Marks the file as complete, and makes it durable.
     pub(super) fn finish(mut self) -> anyhow::Result<()> {
         self.write(&Line::End { counts: Some(self.counts) })?;
-        self.file.flush().and_then(|()| self.file.get_ref().sync_all()).context("cannot write the file")
+        let sync = |file: &File| if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) };
+        self.file.flush().and_then(|()| sync(self.file.get_ref())).context("cannot write the file")
     }
 }
 

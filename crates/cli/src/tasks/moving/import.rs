@@ -16,6 +16,7 @@ use serde_json::value::RawValue;
 use crate::interrupt::Notice;
 use crate::output;
 use crate::output::fields::{find, items};
+use crate::pipes::InputFile;
 use crate::remote::endpoint::EndpointArgs;
 use crate::tasks::call::{CommandError, call, print_warnings};
 use crate::tasks::moving::file::{self, Fields, Line, Schedule, Task};
@@ -29,7 +30,7 @@ const REQUEST_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Args)]
 pub(crate) struct ImportArgs {
-    /// File that `codeq export` has written.
+    /// File that `codeq export` has written, or `-` for standard input.
     file: PathBuf,
     #[command(flatten)]
     endpoint: EndpointArgs,
@@ -37,10 +38,11 @@ pub(crate) struct ImportArgs {
 
 pub(crate) fn import(args: &ImportArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
-        file::check(&args.file)?;
+        let input = InputFile::named(&args.file)?;
+        file::check(input.path())?;
         let _notice = Notice::new("the import is incomplete; repeat the command, it creates no duplicates".into());
         let mut import = Import { client: &client, pending: Vec::new(), counts: Counts::default() };
-        let ended = import.run(file::read(&args.file)?).await;
+        let ended = import.run(file::read(input.path())?).await;
         let Counts { created, known, expired, policies, schedules } = import.counts;
         output::data(&format!(
             "imported: tasks {created}, policies {policies}, schedules {schedules}; \

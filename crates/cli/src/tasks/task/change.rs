@@ -95,7 +95,7 @@ pub(super) async fn cancel_many(client: Client, args: &CancelManyArgs) -> Result
 }
 
 pub(super) fn redrive(RedriveOneArgs { input, task }: &RedriveOneArgs) -> ExitCode {
-    let payload = match input.payload.as_deref().map(read_json).transpose() {
+    let payload = match input.payload.as_deref().map(|text| read_json("payload", text)).transpose() {
         Ok(payload) => payload,
         Err(error) => return failed(&format!("{error:#}")),
     };
@@ -117,7 +117,7 @@ pub(super) fn edit(args: &EditArgs) -> ExitCode {
 
 /// The body of an edit.
 fn changes(args: &EditArgs) -> Result<String> {
-    let payload = args.input.payload.as_deref().map(read_json).transpose()?;
+    let payload = args.input.payload.as_deref().map(|text| read_json("payload", text)).transpose()?;
     let body = serde_json::to_string(&EditBody {
         priority: args.priority.map(|priority| Int(priority.into())),
         delay: args.delay.map(Seconds::from),

@@ -67,7 +67,7 @@ pub(super) async fn create(client: Client, args: &CreateArgs, completed: &Cell<b
     if args.lines {
         return lines::create(client, args.call.format(), |payload| args.task(payload)).await;
     }
-    let payload = read_json(args.payload.as_deref().unwrap_or("-"))?;
+    let payload = read_json("payload", args.payload.as_deref().unwrap_or("-"))?;
     let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
     let body = serde_json::to_string(&args.task(&payload)?.idempotency_key(&key)).map_err(anyhow::Error::from)?;
     let answer = client.send(AnyRequest::post("/v1/codeq/tasks", body, Repeat::Always)).await?;

@@ -159,7 +159,7 @@ pub(super) async fn claim(client: Client, args: &ClaimArgs) -> Result<(), Comman
 }
 
 pub(super) fn complete(CompleteArgs { lease, result }: &CompleteArgs) -> ExitCode {
-    let result = match read_json(result) {
+    let result = match read_json("result", result) {
         Ok(result) => result,
         Err(error) => return usage_error(&format!("{error:#}")),
     };

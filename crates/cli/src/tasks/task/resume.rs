@@ -83,7 +83,7 @@ fn read_children(text: &str) -> anyhow::Result<(Members, Queues)> {
 }
 
 pub(super) fn save(SaveArgs { lease, state }: &SaveArgs) -> ExitCode {
-    let members = match read_json(state) {
+    let members = match read_json("state", state) {
         Ok(state) => Members::from([("state".into(), state)]),
         Err(error) => return usage_error(&format!("{error:#}")),
     };

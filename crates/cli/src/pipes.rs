@@ -1,0 +1,57 @@
+//! Standard input, standard output and other pipes in the place of a file.
+
+use std::fs::{File, Permissions};
+use std::io::{self, IsTerminal, Read};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
+
+use crate::interrupt::Notice;
+
+/// Whether the name of a file to write means standard output.
+pub(crate) fn is_stdout(name: &Path) -> bool {
+    name == "-" || name == "/dev/stdout"
+}
+
+/// Standard output as a file. Unlike with `output`, a reader that closes the pipe causes an error.
+pub(crate) fn stdout() -> Result<File> {
+    Ok(io::stdout().as_fd().try_clone_to_owned().context("cannot write to standard output")?.into())
+}
+
+/// A file that a command can read several times: the named one, or a temporary copy of a pipe.
+pub(crate) struct InputFile {
+    path: PathBuf,
+    _copy: Option<(TempDir, Notice)>,
+}
+
+impl InputFile {
+    /// `-` means standard input.
+    pub(crate) fn named(name: &Path) -> Result<InputFile> {
+        if name == "-" {
+            ensure!(!io::stdin().is_terminal(), "standard input is a terminal; redirect a file to it, or use a pipe");
+            InputFile::copy(io::stdin().lock())
+        } else if name.metadata().is_ok_and(|found| found.file_type().is_fifo()) {
+            InputFile::copy(File::open(name).with_context(|| format!("cannot open {}", name.display()))?)
+        } else {
+            Ok(InputFile { path: name.into(), _copy: None })
+        }
+    }
+
+    fn copy(mut pipe: impl Read) -> Result<InputFile> {
+        let advice = || format!("cannot copy the input to {} (TMPDIR)", std::env::temp_dir().display());
+        let folder = tempfile::Builder::new().prefix("codeq-").permissions(Permissions::from_mode(0o700)).tempdir();
+        let folder = folder.with_context(advice)?;
+        let notice = Notice::new(format!("delete {}, which has a copy of the input", folder.path().display()));
+        let path = folder.path().join("copy-of-input");
+        let bytes = File::create(&path).and_then(|mut file| io::copy(&mut pipe, &mut file)).with_context(advice)?;
+        ensure!(bytes > 0, "the input is empty; docker exec and kubectl exec pass it on only with -i");
+        Ok(InputFile { path, _copy: Some((folder, notice)) })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+}
