@@ -97,8 +97,8 @@ enum Command {
     Openapi(openapi::OpenApiArgs),
     /// Test the server with an OpenTelemetry Collector, with the tools of gRPC, and behind nginx.
     Interop(interop::InteropArgs),
-    /// Render the Helm chart and run its pods as containers.
-    Chart(chart::ChartArgs),
+    /// Check what the Helm chart renders.
+    Chart(programs::Program),
     /// Install and test the systemd unit on three containers that run Debian's systemd.
     Systemd(programs::Program),
     /// Run the commands in the documentation, in an isolated network.

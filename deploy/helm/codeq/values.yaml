@@ -12,9 +12,17 @@ image:
 imagePullSecrets: []
 
 # Number of pods. Each pod is a node with its own volume. Use an odd number.
+# Follow the manual to lower it. 0 stops the cluster and keeps its data.
 replicas: 3
 
+guard:
+  # Let Kubernetes 1.30 or later refuse changes of the StatefulSet that endanger the majority, from any tool.
+  # Installing the policy requires rights beyond the namespace. Without it, only `helm upgrade` checks `replicas`.
+  # true, false or auto: a new installation gets the policy, and an upgrade keeps the current state.
+  admissionPolicy: auto
+
 # Number of nodes that create the cluster, or all if there are fewer replicas. Further pods join the cluster.
+# With 0, pods only join.
 founders: 3
 
 # Number of shards. It cannot be changed after the cluster has formed.
@@ -53,13 +61,35 @@ tls:
     # The Secret has POD.crt and POD.key for each pod instead, as `codeq tls init` writes them.
     perPod: false
 
-# Automatic backups, which the leader writes.
 backup:
+  # Automatic backups, which the leader writes.
   # A volume that all pods can write, for example { persistentVolumeClaim: { claimName: codeq-backups } }.
   volume: {}
   # Default: those of the server.
   interval: ""
   keep: ""
+  # A CronJob that saves and verifies a backup, encrypts it with age and uploads it with rclone.
+  upload:
+    # For example "0 * * * *". Empty: no job.
+    schedule: ""
+    # An image with sh, date, age and rclone.
+    image: ""
+    # A remote of rclone.conf and a path, for example store:backups/queue.
+    destination: ""
+    # Public keys of age. Each of their private keys decrypts the backups.
+    recipients: []
+    # Name of a Secret with the keys rclone.conf and token, which needs the cluster role operator.
+    # With HTTPS it also needs ca.crt, and with client certificates tls.crt and tls.key.
+    secretName: ""
+    # Space for two copies of a backup, one of them not encrypted. Either emptyDir, the default, or ephemeral.
+    volume: {}
+    # A job that takes longer fails, so that it does not block the next ones.
+    deadlineSeconds: 10800
+    resources: {}
+
+recovery:
+  # With replicas: 0, a Job converts this claim, such as data-queue-codeq-1, into a new cluster with one member.
+  claim: ""
 
 # Additional environment variables, by name; see `codeq config template`. They replace those that the chart sets.
 # A value is a text, a number, a boolean or { valueFrom: … }.

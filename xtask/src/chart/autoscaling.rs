@@ -10,9 +10,9 @@ use anyhow::{Context, Result, ensure};
 use harness::{Process, Server, ask, eventually};
 use serde_json::{Value, json};
 
+use crate::chart::environment::{SECRET, TOKEN, WORKER_TOKEN};
 use crate::chart::helm::{Helm, NAMESPACE};
 use crate::chart::objects::{list, named, only, parse, text};
-use crate::chart::pod::{SECRET, TOKEN, WORKER_TOKEN};
 use crate::documents::blocks;
 use crate::programs::Folder;
 

@@ -38,15 +38,15 @@ impl Helm {
 
     /// Renders the chart with a values file that has this text.
     pub(super) fn render(&self, values: &str) -> Result<Vec<Value>> {
-        self.render_chart(&root().join(CHART), values)
+        self.render_chart(&root().join(CHART), values, &[])
     }
 
-    pub(super) fn render_chart(&self, chart: &Path, values: &str) -> Result<Vec<Value>> {
+    pub(super) fn render_chart(&self, chart: &Path, values: &str, flags: &[&str]) -> Result<Vec<Value>> {
         // A file, because `--set` reads numbers differently.
         let file = self.folder.within("values.yaml");
         std::fs::write(&file, values)?;
         let mut command = Command::new(&self.program);
         command.args(["template", RELEASE]).arg(chart).args(["--namespace", NAMESPACE, "--kube-version", KUBERNETES]);
-        parse(&printed(command.arg("--values").arg(file))?)
+        parse(&printed(command.args(flags).arg("--values").arg(file))?)
     }
 }

@@ -1,14 +1,14 @@
 //! Checks that installations of the released charts can be upgraded with their values.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::chart::environment::variables;
 use crate::chart::helm::{CHART, Helm};
 use crate::chart::objects::{container, only};
-use crate::chart::pod::variables;
 use crate::chart::values::check_references;
 use crate::docker::printed;
 use crate::programs::Folder;
@@ -29,7 +29,7 @@ service: {type: NodePort, port: 80}
 serviceMonitor: {enabled: true}
 nodeSelector: {disk: ssd}
 tolerations: [{key: queue, operator: Exists}]
-enabled: true
+replicaCount: 7
 ";
 
 /// The fields of a StatefulSet's specification that Kubernetes allows to change.
@@ -47,10 +47,7 @@ const MUTABLE: [&str; 7] = [
 pub(super) fn check(helm: &Helm) -> Result<()> {
     for release in RELEASES {
         let folder = Folder::new("chart-released")?;
-        let archive = folder.within("chart.tar");
-        output(Command::new("git").args(["archive", release.commit, CHART, "--output"]).arg(&archive))?;
-        printed(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&folder.0))?;
-        let old = folder.within(CHART);
+        let old = extract(release.commit, &folder.0)?;
         // With `--reuse-values`, Helm replaces the defaults of the new chart with those of the old one.
         let reused = folder.within("reused");
         printed(Command::new("cp").arg("-R").arg(root().join(CHART)).arg(&reused))?;
@@ -67,8 +64,16 @@ pub(super) fn check(helm: &Helm) -> Result<()> {
     Ok(())
 }
 
+/// Writes the chart of a commit below `folder`, and returns its path.
+pub(crate) fn extract(commit: &str, folder: &Path) -> Result<PathBuf> {
+    let archive = folder.join("chart.tar");
+    output(Command::new("git").args(["archive", commit, CHART, "--output"]).arg(&archive))?;
+    printed(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(folder))?;
+    Ok(folder.join(CHART))
+}
+
 fn compare(helm: &Helm, version: &str, old: &Path, new: &Path, values: &str) -> Result<()> {
-    let (old, new) = (helm.render_chart(old, values)?, helm.render_chart(new, values)?);
+    let (old, new) = (helm.render_chart(old, values, &[])?, helm.render_chart(new, values, &["--is-upgrade"])?);
     check_references(&new)?;
     for object in &old {
         let is_same = |other: &&Value| other["kind"] == object["kind"] && other["metadata"] == object["metadata"];
@@ -76,6 +81,10 @@ fn compare(helm: &Helm, version: &str, old: &Path, new: &Path, values: &str) -> 
         for field in ["/spec/clusterIP", "/spec/type", "/spec/ports/0/port", "/spec/selector", "/spec/maxUnavailable"] {
             ensure!(now.pointer(field) == object.pointer(field), "{field} has changed in {now}");
         }
+    }
+    let now = variables(&new, "pod")?;
+    for (name, value) in variables(&old, "pod")? {
+        ensure!(now.get(&name) == Some(&value), "{name} was {value}, and is {:?}", now.get(&name));
     }
     let (old, new) = (only(&old, "StatefulSet")?, only(&new, "StatefulSet")?);
     let immutable = |set: &Value| {
@@ -94,10 +103,6 @@ fn compare(helm: &Helm, version: &str, old: &Path, new: &Path, values: &str) -> 
     for field in ["nodeSelector", "tolerations", "affinity", "securityContext/runAsUser", "securityContext/fsGroup"] {
         let field = format!("/spec/template/spec/{field}");
         ensure!(old.pointer(&field) == new.pointer(&field), "{field} has changed");
-    }
-    let now = variables(new, "pod")?;
-    for (name, value) in variables(old, "pod")? {
-        ensure!(now.get(&name) == Some(&value), "{name} was {value}, and is {:?}", now.get(&name));
     }
     Ok(())
 }

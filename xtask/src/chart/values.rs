@@ -6,9 +6,9 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
+use crate::chart::environment::variables;
 use crate::chart::helm::Helm;
 use crate::chart::objects::{container, list, named, only, text};
-use crate::chart::pod::variables;
 use crate::docker::printed;
 use crate::documents::blocks;
 use crate::programs::Folder;
@@ -20,7 +20,7 @@ const PAGE: &str = "docs/operate/kubernetes.md";
 /// specification, and `SERVER` for its container.
 const RENDERED: &[(&str, &str, &str, &str)] = &[
     ("", SET, "SERVER/image", concat!("codeq:", env!("CARGO_PKG_VERSION"))),
-    ("image: {tag: latest}", SET, "SERVER/image", "codeq:latest"),
+    ("{image: {tag: latest}, enabled: true, global: {a: b}}", SET, "SERVER/image", "codeq:latest"),
     ("imagePullSecrets: [{name: registry}]", SET, "POD/imagePullSecrets/0/name", "registry"),
     ("podAnnotations: {team: mail}", SET, "/spec/template/metadata/annotations/team", "mail"),
     ("podLabels: {team: mail, app.kubernetes.io/name: other}", SET, "/spec/template/metadata/labels/team", "mail"),
@@ -88,6 +88,10 @@ const REFUSED: &[(&str, &str)] = &[
     ("backup: {keep: 3}", "require backup.volume"),
     ("podDisruptionBudget: {maxUnavailable: 2}", "majority"),
     ("spread: {zones: always}", "zones"),
+    ("{replicaCount: 5, storage: {class: ssd}}", "unknown values: replicaCount, storage.class;"),
+    ("backup: {upload: {schedule: '@daily'}}", "requires backup.upload.image"),
+    ("backup: {upload: {schedule: '@daily', destination: /tmp/backups}}", "destination"),
+    ("recovery: {claim: data-queue-codeq-0}", "requires replicas=0"),
 ];
 
 /// Runs all cases.
@@ -104,7 +108,7 @@ pub(super) fn check(helm: &Helm, program: &Path) -> Result<()> {
     let data = Folder::new("chart-data")?;
     for (values, name, expected) in VARIABLES {
         let rendered = helm.render(values)?;
-        let variables = variables(only(&rendered, SET)?, "queue-codeq-0")?;
+        let variables = variables(&rendered, "queue-codeq-0")?;
         ensure!(variables[*name] == *expected, "with the values {values:?}, {name} is {}", variables[*name]);
         let mut command = Command::new(program);
         printed(command.args(["config", "check"]).env_clear().envs(variables).env("CODEQ_DATA_DIR", &data.0))?;

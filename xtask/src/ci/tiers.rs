@@ -81,7 +81,7 @@ const CLIENTS: &[Step] = &[
     ("workflows", "cargo xtask workflows --seeds 6"),
     ("openapi", "cargo xtask openapi"),
     ("packages", "go -C deploy/monitoring/test test -count=1 ."),
-    ("packages", "cargo xtask chart --no-containers"),
+    ("packages", "cargo xtask chart"),
     ("packages", "cargo xtask dist --check --no-image"),
 ];
 
@@ -142,7 +142,6 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("counterparts", "cargo xtask openapi --seed $SEED --examples 250"),
             ("packages", "cargo xtask image"),
             ("packages", "cargo xtask systemd"),
-            ("packages", "cargo xtask chart"),
             ("packages", "cargo xtask site"),
             ("bench", "cargo xtask operating-targets"),
             ("bench", "cargo xtask bench"),

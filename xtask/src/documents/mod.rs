@@ -11,6 +11,7 @@
 //!
 //! skip WHY          do not run the block, for this reason
 //! systemd           the block is run by cargo xtask systemd
+//! kubernetes NAME   the block is run by cargo xtask kubernetes, which knows it by this name
 //! docker            run the block with containers, after all other blocks
 //! stopped           stop the servers and background blocks first
 //! empty PATH        delete the contents of this folder first
@@ -141,7 +142,7 @@ const HELLO: &str = "target/debug/hello-cluster";
 const HOSTS: &str = "127.0.0.1 localhost\n127.0.1.1 node-a\n127.0.1.2 node-b\n127.0.1.3 node-c\n127.0.1.4 node-d\n";
 
 /// Search path for the system's programs.
-const PROGRAMS: &str = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(crate) const PROGRAMS: &str = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Runs the documents.
 ///
@@ -194,7 +195,9 @@ fn apart(args: &DocumentsArgs, program: &Path) -> Result<()> {
 fn one(document: &str, here: &Path) -> Result<usize> {
     let all = blocks(document)?;
     let others = [CONTAINERS, "systemd"];
-    let is_run = |block: &&Block| !block.how.starts_with("skip ") && !others.contains(&block.how.as_str());
+    let is_run = |block: &&Block| {
+        !matches!(block.how.split_once(' '), Some(("skip" | "kubernetes", _))) && !others.contains(&block.how.as_str())
+    };
     let all: Vec<&Block> = all.iter().filter(|block| block.is_step()).filter(is_run).collect();
     if all.iter().any(|block| block.text.contains(HELLO)) {
         std::fs::create_dir_all(here.join("target/debug"))?;

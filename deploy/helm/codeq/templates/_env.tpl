@@ -35,7 +35,8 @@ CODEQ_RAFT_ADDR: ":7000"
 CODEQ_RAFT_ADVERTISE: $(POD).{{ $peers }}:7000
 CODEQ_HTTP_ADDR: 0.0.0.0:8080
 CODEQ_HTTP_ADVERTISE: $(POD).{{ $peers }}:8080
-CODEQ_BOOTSTRAP_EXPECT: {{ min .Values.founders (int .Values.replicas | default .Values.founders) }}
+CODEQ_BOOTSTRAP_EXPECT:
+  valueFrom: { configMapKeyRef: { name: {{ include "codeq.name" . }}-state, key: founders } }
 CODEQ_JOIN: {{ $peers }}:7000
 CODEQ_SHARDS: {{ .Values.shards }}
 # Wait until every kube-proxy and ingress has removed the stopping pod from its endpoints.

@@ -17,6 +17,21 @@
 {{- if and .Values.serviceMonitor.enabled $http.clientCaSecretName (not (.Values.serviceMonitor.endpoint).tlsConfig) }}
 {{- fail "Prometheus needs a client certificate: set serviceMonitor.endpoint.tlsConfig" }}
 {{- end }}
+{{- $upload := $backup.upload | default dict }}
+{{- range $key := list "image" "destination" "recipients" "secretName" }}
+{{- if and $upload.schedule (not (get $upload $key)) }}
+{{- fail (printf "backup.upload.schedule requires backup.upload.%s" $key) }}
+{{- end }}
+{{- end }}
+{{- if and $upload.destination (not $upload.schedule) }}
+{{- fail "backup.upload.destination requires backup.upload.schedule" }}
+{{- end }}
+{{- if and (.Values.recovery).claim (int .Values.replicas) }}
+{{- fail "recovery.claim requires replicas=0; after the recovery, clear it with --set recovery.claim=" }}
+{{- end }}
+{{- if and .Release.IsInstall (include "codeq.unknownValues" .) }}
+{{- fail (printf "unknown values: %s; `helm show values` lists the known ones" (include "codeq.unknownValues" .)) }}
+{{- end }}
 {{- $tolerated := max 1 (div (sub .Values.replicas 1) 2) }}
 {{- if gt (int64 (.Values.podDisruptionBudget).maxUnavailable) $tolerated }}
 {{- fail (printf "podDisruptionBudget.maxUnavailable must be at most %d with %v replicas, so that a majority remains" $tolerated .Values.replicas) }}

@@ -19,31 +19,7 @@ spec:
       {{- end }}
     spec:
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 30 }}
-      automountServiceAccountToken: false
-      # The variables of a service whose name begins with codeq would look like settings.
-      enableServiceLinks: false
-      {{- with .Values.serviceAccountName }}
-      serviceAccountName: {{ quote . }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ quote . }}
-      {{- end }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      securityContext:
-        {{- with .Values.podSecurityContext }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
-        {{- end }}
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      {{- include "codeq.pod" . | nindent 6 }}
       affinity:
         {{- with .Values.nodeAffinity }}
         nodeAffinity: {{- toYaml . | nindent 10 }}
@@ -88,14 +64,7 @@ spec:
           readinessProbe: {{- include "codeq.probe" (dict "root" . "state" "ready") | nindent 12 }}
             periodSeconds: 2
             failureThreshold: 2
-          securityContext:
-            {{- with .Values.securityContext }}
-            {{- toYaml . | nindent 12 }}
-            {{- else }}
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-            {{- end }}
+          {{- include "codeq.containerSecurity" . | nindent 10 }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/codeq }
