@@ -97,10 +97,11 @@ pub(crate) fn save(to: &Path) -> Result<()> {
 }
 
 /// The root folder of the image.
-struct Rootfs(PathBuf);
+pub(crate) struct Rootfs(pub(crate) PathBuf);
 
 impl Rootfs {
-    fn fill(&self, program: &Path) -> Result<()> {
+    /// Writes the files of the image of `program`.
+    pub(crate) fn fill(&self, program: &Path) -> Result<()> {
         let codeq = self.place("/usr/local/bin/codeq")?;
         fs::write(&codeq, Binary::stripped(program)?.bytes)?;
         fs::set_permissions(&codeq, fs::Permissions::from_mode(0o755))?;
@@ -136,7 +137,7 @@ impl Rootfs {
     }
 
     /// Copies a file of this machine. Follows symbolic links.
-    fn copy(&self, from: &Path, to: &Path) -> Result<()> {
+    pub(crate) fn copy(&self, from: &Path, to: &Path) -> Result<()> {
         fs::copy(from, self.place(to)?).with_context(|| format!("cannot copy {}", from.display()))?;
         Ok(())
     }

@@ -19,6 +19,7 @@ mod fuzz;
 mod image;
 mod interop;
 mod judge;
+mod kubernetes;
 mod nextest;
 mod openapi;
 mod operating_targets;
@@ -99,6 +100,8 @@ enum Command {
     Interop(interop::InteropArgs),
     /// Check what the Helm chart renders.
     Chart(programs::Program),
+    /// Start a Kubernetes in namespaces of its own, and run the manual's commands on it. Needs root and micromamba.
+    Kubernetes(kubernetes::KubernetesArgs),
     /// Install and test the systemd unit on three containers that run Debian's systemd.
     Systemd(programs::Program),
     /// Run the commands in the documentation, in an isolated network.
@@ -150,6 +153,7 @@ fn main() -> ExitCode {
         Command::Openapi(args) => openapi::run(&args),
         Command::Interop(args) => interop::run(&args),
         Command::Chart(args) => chart::run(&args),
+        Command::Kubernetes(args) => kubernetes::run(&args),
         Command::Systemd(args) => systemd::run(&args),
         Command::Documents(args) => documents::run(&args),
         Command::Site(args) => site::run(&args),

@@ -51,6 +51,27 @@ pub(crate) const HELM: Tool = Tool {
     otherwise: "GOBIN=$PREFIX/bin go install helm.sh/helm/v4/cmd/helm@v$VERSION",
 };
 
+const NEEDS_MICROMAMBA: &str = "echo 'install micromamba first' >&2; exit 1";
+
+/// The servers of Kubernetes are in the same folder.
+pub(crate) const KUBECTL: Tool = Tool {
+    program: "kubectl",
+    version: "1.34.3",
+    packages: &["kubernetes-client", "kubernetes-node", "kubernetes-server"],
+    otherwise: NEEDS_MICROMAMBA,
+};
+
+pub(crate) const ETCD: Tool =
+    Tool { program: "etcd", version: "3.4.16", packages: &["etcd"], otherwise: NEEDS_MICROMAMBA };
+
+pub(crate) const COREDNS: Tool =
+    Tool { program: "coredns", version: "1.8.4", packages: &["coredns"], otherwise: NEEDS_MICROMAMBA };
+
+pub(crate) const AGE: Tool = Tool { program: "age", version: "1.3.1", packages: &["age"], otherwise: NEEDS_MICROMAMBA };
+
+pub(crate) const RCLONE: Tool =
+    Tool { program: "rclone", version: "1.73.3", packages: &["rclone"], otherwise: NEEDS_MICROMAMBA };
+
 pub(crate) const ACTIONLINT: Tool = Tool {
     program: "actionlint",
     version: "1.7.12",

@@ -61,7 +61,7 @@ pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
 }
 
 /// Builds the program of a release from git, and keeps it as `program`.
-fn build(release: &Release, program: &Path) -> Result<()> {
+pub(crate) fn build(release: &Release, program: &Path) -> Result<()> {
     let Release { version, commit, .. } = release;
     println!("building version {version} from commit {commit}");
     let folder = Folder::new(&format!("release-{commit}"))?;

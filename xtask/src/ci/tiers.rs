@@ -142,6 +142,7 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("counterparts", "cargo xtask openapi --seed $SEED --examples 250"),
             ("packages", "cargo xtask image"),
             ("packages", "cargo xtask systemd"),
+            ("packages", "cargo xtask kubernetes"),
             ("packages", "cargo xtask site"),
             ("bench", "cargo xtask operating-targets"),
             ("bench", "cargo xtask bench"),
