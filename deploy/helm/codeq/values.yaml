@@ -18,8 +18,7 @@ replicas: 3
 guard:
   # Let Kubernetes 1.30 or later refuse changes of the StatefulSet that endanger the majority, from any tool.
   # Installing the policy requires rights beyond the namespace. Without it, only `helm upgrade` checks `replicas`.
-  # true, false or auto: a new installation gets the policy, and an upgrade keeps the current state.
-  admissionPolicy: auto
+  admissionPolicy: false
 
 # Number of nodes that create the cluster, or all if there are fewer replicas. Further pods join the cluster.
 # With 0, pods only join.

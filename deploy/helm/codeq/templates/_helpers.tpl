@@ -72,13 +72,3 @@ timeoutSeconds: 3
 {{- define "codeq.url" -}}
 {{ include "codeq.scheme" . }}://{{ include "codeq.name" . }}.{{ .Release.Namespace }}.svc:{{ .Values.service.port }}
 {{- end }}
-
-{{- /* Empty unless the chart installs the admission policy. */ -}}
-{{- define "codeq.hasPolicy" -}}
-{{- $wanted := (.Values.guard).admissionPolicy }}
-{{- if and .Release.IsUpgrade (eq (toString $wanted) "auto") }}
-{{- /* Looking up the policy itself would fail for a user whose rights end at the namespace. */}}
-{{- $wanted = lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-state" (include "codeq.name" .)) | dig "data" "hasPolicy" "" }}
-{{- end }}
-{{- if and $wanted (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}true{{ end }}
-{{- end }}

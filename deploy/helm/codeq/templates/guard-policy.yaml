@@ -1,4 +1,4 @@
-{{- if include "codeq.hasPolicy" . }}
+{{- if (.Values.guard).admissionPolicy }}
 {{- $name := include "codeq.name" . }}
 {{- $policy := printf "%s.%s" $name .Release.Namespace }}
 # Refuses changes of the StatefulSet that endanger the majority. Kubernetes evaluates it once for each pod, as `params`.

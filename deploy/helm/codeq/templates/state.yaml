@@ -4,7 +4,5 @@ metadata:
   name: {{ include "codeq.name" . }}-state
   labels: {{- include "codeq.labels" . | nindent 4 }}
 data:
-  # The next upgrade reads this.
-  hasPolicy: {{ include "codeq.hasPolicy" . | quote }}
   # Outside the pod template, so that a change of `replicas` restarts no pod.
   founders: {{ min .Values.founders (int .Values.replicas | default .Values.founders) | quote }}

@@ -22,6 +22,7 @@ END
 
 pub(super) fn run(operator: &Operator) -> Result<()> {
     operator.run(SECRET)?;
+    operator.run("sed -i /^guard/d values.yaml")?;
     let chart = chart::extract(LATEST.commit, &operator.path("released"))?;
     operator
         .run(&format!("helm install queue {} --values values.yaml --set replicaCount=5 --wait", chart.display()))?;
