@@ -3,7 +3,8 @@
 use std::ffi::{OsStr, OsString};
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{ArgMatches, Command, Error};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, Error};
 
 /// The beginning of a command line, its error, and what the user should know.
 const TIPS: [([&str; 2], ErrorKind, &str); 2] = [
@@ -30,13 +31,24 @@ fn with_tip(mut error: Error, args: &[OsString]) -> Error {
     error
 }
 
-/// Refuses a required argument that is empty. As a part of a URL, it would select another route.
+/// Refuses an empty argument that would select something else: a required one, which is a part of a URL, and the server
+/// or the tenant of a command that deletes data.
 fn refuse_empty(command: &mut Command, matches: &ArgMatches) -> Result<(), Error> {
     if let Some((name, below)) = matches.subcommand() {
         return refuse_empty(command.find_subcommand_mut(name).expect("the subcommand was parsed"), below);
     }
-    let is_empty = |id: &str| matches.get_raw(id).is_some_and(|mut values| values.all(OsStr::is_empty));
-    let empty = command.get_positionals().find(|arg| arg.is_required_set() && is_empty(arg.get_id().as_str()));
+    let typed = || {
+        command
+            .get_arguments()
+            .filter(|arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine))
+    };
+    let deletes = typed().any(|arg| arg.get_long() == Some("yes"));
+    let selects = |arg: &&Arg| {
+        arg.get_long().map_or(arg.is_required_set(), |flag| deletes && ["endpoints", "tenant"].contains(&flag))
+    };
+    let empty = typed()
+        .filter(selects)
+        .find(|arg| matches.get_raw(arg.get_id().as_str()).into_iter().flatten().all(OsStr::is_empty));
     match empty.map(|arg| format!("{arg} is empty; if it is a variable, check that it is set")) {
         Some(text) => Err(command.error(ErrorKind::InvalidValue, text)),
         None => Ok(()),

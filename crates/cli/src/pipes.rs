@@ -3,13 +3,21 @@
 use std::fs::{File, Permissions};
 use std::io::{self, IsTerminal, Read};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 
 use crate::interrupt::Notice;
+
+/// The first bytes of files that contain a backup or an export, what they are, and the command that unwraps them.
+const WRAPPERS: [(&[u8], &str, &str); 4] = [
+    (b"age-encryption.org/", "encrypted", "age --decrypt"),
+    (b"-----BEGIN AGE ENCRYPTED", "encrypted", "age --decrypt"),
+    (b"\x1f\x8b", "compressed", "gzip -d"),
+    (b"\x28\xb5\x2f\xfd", "compressed", "zstd -d"),
+];
 
 /// Whether the name of a file to write means standard output.
 pub(crate) fn is_stdout(name: &Path) -> bool {
@@ -28,8 +36,18 @@ pub(crate) struct InputFile {
 }
 
 impl InputFile {
-    /// `-` means standard input.
+    /// `-` means standard input. Refuses a file that is still encrypted or compressed, which would look damaged.
     pub(crate) fn named(name: &Path) -> Result<InputFile> {
+        let (input, mut head) = (InputFile::open(name)?, [0; 32]);
+        // The command reports a file that cannot be read.
+        let _ = File::open(input.path()).and_then(|file| file.read_exact_at(&mut head, 0));
+        match WRAPPERS.iter().find(|(magic, ..)| head.starts_with(magic)) {
+            Some((_, state, command)) => bail!("the input is {state}; pass it through {command} first"),
+            None => Ok(input),
+        }
+    }
+
+    fn open(name: &Path) -> Result<InputFile> {
         if name == "-" {
             ensure!(!io::stdin().is_terminal(), "standard input is a terminal; redirect a file to it, or use a pipe");
             InputFile::copy(io::stdin().lock())

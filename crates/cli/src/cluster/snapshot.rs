@@ -131,6 +131,7 @@ fn download(args: &SaveArgs, to: &mut dyn Write) -> Result<(), ExitCode> {
 fn save_to_stdout(args: &SaveArgs) -> ExitCode {
     let saved = SnapshotStream::open().and_then(|mut stream| {
         if let Err(status) = download(args, &mut stream) {
+            output::note("note: standard output has no complete backup; discard it");
             return Ok(status);
         }
         let (manifest, consistency) = stream.finish()?;
@@ -190,7 +191,8 @@ fn warn_unless_consistent(consistency: Result<Consistency, StorageError>) {
 /// Verifies all parts of a backup and returns its manifest.
 fn verified_manifest(file: &Path) -> Result<Manifest, String> {
     let verdicts = offline::verify(file).map_err(|error| error.to_string())?;
-    if let Some(verdict) = verdicts.iter().find(|verdict| verdict.problem.is_some()) {
+    // Problems of the whole file come last, and cause those of its parts.
+    if let Some(verdict) = verdicts.iter().rfind(|verdict| verdict.problem.is_some()) {
         let problem = verdict.problem.as_deref().unwrap_or_default();
         return Err(format!("{} is damaged: {}: {problem}", file.display(), verdict.part));
     }

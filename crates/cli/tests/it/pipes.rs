@@ -31,12 +31,13 @@ fn a_backup_passes_through_pipes() {
     let backup = check(run(&["snapshot", "save", "-"], b""), 0, "saved 1 task in 2 shards");
     let late = create(&addr, "mail");
 
-    let half = &backup[..backup.len() / 2];
+    let half = &backup[..backup.len() / 3];
     check(run(&["snapshot", "verify", "-"], &backup), 0, "");
     check(run(&["snapshot", "inspect", "/dev/stdin"], &backup), 0, "");
     check(run(&["snapshot", "verify", "-"], half), 6, "");
     check(run(&["snapshot", "verify", "-"], b""), 1, "the input is empty");
-    check(run(&["snapshot", "restore", "-", "--yes"], half), 1, "is damaged");
+    check(run(&["snapshot", "restore", "-", "--yes"], half), 1, "the file ends in the middle");
+    check(run(&["snapshot", "restore", "-", "--yes"], &[b"age-encryption.org/v1", half].concat()), 1, "age --decrypt");
     check(run(&["task", "get", &late], b""), 0, "");
     check(run(&["snapshot", "restore", "-", "--yes"], &backup), 0, "");
     check(run(&["task", "get", &saved], b""), 0, "");
@@ -65,7 +66,8 @@ fn an_export_passes_through_pipes() {
     let export = String::from_utf8(check(source.with_input(&["export", "-"], ""), 0, "exported: tasks 1")).unwrap();
     let (without_end, _) = export.trim_end().rsplit_once('\n').unwrap();
     check(target.with_input(&["import", "-"], without_end), 1, "is incomplete");
-    assert!(check(target.with_input(&["import", "-"], export), 0, "").starts_with(b"imported: tasks 1,"));
+    let edited = format!("\u{feff}{}", export.replace('\n', "\r\n"));
+    assert!(check(target.with_input(&["import", "-"], edited), 0, "").starts_with(b"imported: tasks 1,"));
     assert_eq!(target.line("task claim mail --field payload"), "[7]\n");
     source.stop();
     target.stop();

@@ -169,6 +169,8 @@ fn exit_statuses_tell_what_went_wrong() {
         (&["task", "create", "no such name", "1"], 1, "invalid_command"),
         (&["task", "get", ""], 2, "<ID> is empty"),
         (&["queue", "get", ""], 2, "<QUEUE> is empty"),
+        (&["queue", "purge", "mail", "--yes", "--tenant", ""], 2, "--tenant <NAME> is empty"),
+        (&["snapshot", "restore", "absent.tar", "--yes", "--endpoints", ""], 2, "is empty"),
         (&["queue", "create", "mail"], 2, "the first task creates its queue"),
         (&["worker", "run", "mail", "sed", "s/a/b/"], 2, "a program follows after --"),
         (&["task", "create", "mail", ""], 1, "the payload is missing"),

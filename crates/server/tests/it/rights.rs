@@ -241,6 +241,7 @@ fn word_for<'a>(word: &'a str, route: &str) -> &'a str {
         "reads" => (route.starts_with("GET "), "reader"),
         "values" => (reads_values(route), "reader"),
         "nothing" => (false, if reads_values(route) { "hidden" } else { "reader" }),
+        "outside" => (false, if reads_values(route) { "role" } else { "tenant" }),
         "outline" => (!shows_payloads, "hidden"),
         _ => (false, word),
     };
@@ -447,8 +448,8 @@ async fn each_role_of_a_rule_has_its_rights() {
         ("viewer",                  "values",  "claims",  "+       reads   role    role    role    role    +"),
         ("observer",                "nothing", "claims",  "outline reads   role    role    role    role    +"),
         ("observer cluster-viewer", "nothing", "claims",  "outline reads   +       role    role    role    +"),
-        ("cluster-metrics",         "tenant",  "claims",  "role    admin   role    role    role    role    +"),
-        ("cluster-join",            "tenant",  "claims",  "role    admin   role    +       role    role    +"),
+        ("cluster-metrics",         "outside", "claims",  "role    admin   role    role    role    role    +"),
+        ("cluster-join",            "outside", "claims",  "role    admin   role    +       role    role    +"),
         ("cluster-viewer",          "tenant",  "claims",  "cluster admin   +       role    role    role    +"),
         ("cluster-operator",        "tenant",  "claims",  "lists   tenant  +       +       +       role    +"),
         ("cluster-admin",           "tenant",  "claims",  "lists   tenant  +       +       +       +       +"),

@@ -158,7 +158,9 @@ pub(super) fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::R
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let lines = (1_u64..).zip(BufReader::new(file).lines());
     Ok(lines.filter(|(_, text)| !text.as_ref().is_ok_and(|text| text.trim().is_empty())).map(move |(number, text)| {
-        let line = text.map_err(anyhow::Error::from).and_then(|text| Ok(serde_json::from_str(&text)?));
+        let line = text
+            .map_err(anyhow::Error::from)
+            .and_then(|text| Ok(serde_json::from_str(text.trim_start_matches('\u{feff}'))?));
         line.with_context(|| format!("line {number} of {} is not a line of an export", path.display()))
     }))
 }
