@@ -21,7 +21,8 @@ guard:
   admissionPolicy: false
 
 # Number of nodes that create the cluster, or all if there are fewer replicas. Further pods join the cluster.
-# With 0, pods only join.
+# Install with at least `replicas`: otherwise two groups of pods can each begin to create a cluster.
+# With 0, pods only join. `helm upgrade` uses 0 once the cluster has formed; with `helm template`, set it yourself then.
 founders: 3
 
 # Number of shards. It cannot be changed after the cluster has formed.
