@@ -88,7 +88,7 @@ backup:
     resources: {}
 
 recovery:
-  # With replicas: 0, a Job converts this claim, such as data-queue-codeq-1, into a new cluster with one member.
+  # With replicas: 0, prepares a job that converts this claim, such as data-queue-codeq-1, into a new cluster.
   claim: ""
 
 # Additional environment variables, by name; see `codeq config template`. They replace those that the chart sets.
