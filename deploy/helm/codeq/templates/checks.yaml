@@ -36,3 +36,7 @@
 {{- if gt (int64 (.Values.podDisruptionBudget).maxUnavailable) $tolerated }}
 {{- fail (printf "podDisruptionBudget.maxUnavailable must be at most %d with %v replicas, so that a majority remains" $tolerated .Values.replicas) }}
 {{- end }}
+{{- /* Kubernetes accepts a StatefulSet with a longer name, but cannot create its pods. */}}
+{{- if gt (len .Release.Name) 46 }}
+{{- fail (printf "the name of the release must have at most 46 characters, not %d" (len .Release.Name)) }}
+{{- end }}
