@@ -20,10 +20,10 @@ guard:
   # Installing the policy requires rights beyond the namespace. Without it, only `helm upgrade` checks `replicas`.
   admissionPolicy: false
 
-# Number of nodes that create the cluster, or all if there are fewer replicas. Further pods join the cluster.
-# Install with at least `replicas`: otherwise two groups of pods can each begin to create a cluster.
+# The pods that create the cluster: all (at most 9), or their number. Further pods join the cluster. With fewer than
+# `replicas`, two groups of pods can each begin to create one.
 # With 0, pods only join. `helm upgrade` uses 0 once the cluster has formed; with `helm template`, set it yourself then.
-founders: 3
+founders: all
 
 # Number of shards. It cannot be changed after the cluster has formed.
 shards: 1

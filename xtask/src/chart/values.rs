@@ -69,7 +69,8 @@ const VARIABLES: &[(&str, &str, &str)] = &[
     ("env: {CODEQ_METRICS_ENABLED: false}", "CODEQ_METRICS_ENABLED", "false"),
     ("env: {CODEQ_DRAIN_DELAY: 9s}", "CODEQ_DRAIN_DELAY", "9s"),
     ("replicas: 1", "CODEQ_BOOTSTRAP_EXPECT", "1"),
-    ("replicas: 5", "CODEQ_BOOTSTRAP_EXPECT", "3"),
+    ("replicas: 4", "CODEQ_BOOTSTRAP_EXPECT", "4"),
+    ("{replicas: 5, founders: 3}", "CODEQ_BOOTSTRAP_EXPECT", "3"),
     ("replicas: 0", "CODEQ_BOOTSTRAP_EXPECT", "3"),
     ("shards: '4'", "CODEQ_SHARDS", "4"),
 ];

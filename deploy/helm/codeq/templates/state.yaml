@@ -21,6 +21,8 @@ data:
   {{- if $isFormed }}
   founders: "0"
   formed: "true"
+  {{- else if eq (toString .Values.founders) "all" }}
+  founders: {{ min 9 ($replicas | default 3) | quote }}
   {{- else }}
   founders: {{ min .Values.founders ($replicas | default .Values.founders) | quote }}
   {{- end }}

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::kubernetes::manual::block;
 use crate::kubernetes::operator::Operator;
 
 /// Lets the only lease of a task expire.
@@ -11,6 +12,8 @@ codeq task create mail '{}' --max-attempts 1
 codeq task claim mail --lease 1s --token-file credentials/worker.token
 until codeq task list mail --state DEAD --field id | grep .; do sleep 0.2; done
 ";
+
+const START: &str = "helm upgrade queue deploy/helm/codeq --reuse-values --set recovery.claim=,replicas=3";
 
 pub(super) fn run(operator: &Operator) -> Result<()> {
     operator.install()?;
@@ -26,7 +29,12 @@ pub(super) fn run(operator: &Operator) -> Result<()> {
     operator.disruptive("lose two volumes and recover", || {
         operator.run("kubectl delete pvc/data-queue-codeq-{0,2} pod/queue-codeq-{0,2}")?;
         ensure!(operator.client()?.create().is_err(), "the cluster works without a majority");
+        // An empty pod only joins, no claim is deleted before a recovery, and no old claim starts after it.
+        operator.run("kubectl get configmap queue-codeq-state -o jsonpath={.data.founders} | grep -x 0")?;
+        operator.run("kubectl wait pvc/data-queue-codeq-0 --for create --timeout 2m")?;
+        operator.is_refused(&block("start-recovered")?, "not found")?;
         operator.follow("recover")?;
+        operator.is_refused(START, "delete all data claims except data-queue-codeq-1")?;
         operator.follow("start-recovered")?;
         operator.has_voters(3)
     })
