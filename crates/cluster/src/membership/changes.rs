@@ -41,7 +41,11 @@ impl<S: StateMachine> State<S> {
         let others = members.iter().filter(|member| member.id != me && !member.peer.is_empty());
         self.peers.links.follow(others, |id| members.was_removed(id));
         self.health.reports.lock().retain(|id, _| members.get(*id).is_some());
-        *self.membership.members.lock() = members;
+        let before = std::mem::replace(&mut *self.membership.members.lock(), members);
+        // A node can reach a member at a new address while it starts, before it has a record to compare with.
+        for moved in self.moved().into_iter().filter(|moved| before.get(moved.id).is_none()) {
+            self.inbox.control(NodeControl::Heard(moved));
+        }
         self.update_versions();
         self.membership.changes.send_modify(|count| *count += 1);
     }
