@@ -278,7 +278,7 @@ fn save_under_load(addrs: &[String], files: &[String]) {
 fn check_chains_after_restores(addrs: &[String], folder: &Path) {
     let files: Vec<String> = (0..3).map(|number| shown(&folder.join(format!("backup-{number}.tar")))).collect();
     let addr = &addrs[0];
-    succeed(&["queue", "policy", "set", SPREAD, "--spread", "true", "--endpoints", addr]);
+    succeed(&["queue", "policy", "set", SPREAD, "--spread", "true", "--endpoints", addr, "--timeout", "2m"]);
     save_under_load(addrs, &files);
     for file in &files {
         succeed(&["snapshot", "restore", file, "--yes", "--endpoints", addr]);
@@ -291,7 +291,8 @@ fn check_chains_after_restores(addrs: &[String], folder: &Path) {
                 |queue: &serde_json::Value| queue["enqueuedTotal"] == *batches && queue["completedTotal"] == *batches;
             (batches.is_u64() && queues.iter().all(is_even)).then_some(())
         });
-        succeed(&["queue", "resume", SPREAD, "--endpoints", addr]);
+        // On a busy machine, a write to all shards can outlast the default.
+        succeed(&["queue", "resume", SPREAD, "--endpoints", addr, "--timeout", "2m"]);
         work_off(addr, SPREAD);
         let queue = ask(addr, &format!("/v1/codeq/queues/{SPREAD}"), None).json();
         assert!(queue["spread"] == true && queue["completedTotal"] == queue["enqueuedTotal"], "{queue}");
