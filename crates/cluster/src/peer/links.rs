@@ -415,9 +415,9 @@ impl<S: StateMachine> Link<S> {
         self.wake.notify_one();
     }
 
-    /// Takes everything that is queued. From here on, forwarded requests count as sent.
+    /// Takes what the next frames contain. From here on, forwarded requests count as sent.
     fn take(&self) -> Outbox {
-        let taken = std::mem::take(&mut *self.outbox());
+        let taken = self.outbox().take();
         if !taken.forwards.is_empty() {
             let mut pending = self.pending();
             for (request, ..) in &taken.forwards {
@@ -450,7 +450,7 @@ impl<S: StateMachine> Link<S> {
         self.up.store(false, Ordering::Release);
         let waiting = std::mem::take(&mut *pending);
         drop(pending);
-        drop(self.take());
+        *self.outbox() = Outbox::default();
         // This ends the running snapshot transfers.
         self.transfers().clear();
         self.waiting().clear();

@@ -57,6 +57,23 @@ impl Outbox {
         true
     }
 
+    /// Takes everything except the ordinary messages beyond the first [`MESSAGES_BYTES`]. Queued messages share their
+    /// entries with the log, while frames are copies, and heartbeats wait behind them.
+    pub(crate) fn take(&mut self) -> Outbox {
+        let mut taken = std::mem::take(self);
+        let mut bytes = 0;
+        let fills = |(_, message): &(ShardId, Message)| {
+            bytes += message.size();
+            bytes >= MESSAGES_BYTES
+        };
+        if let Some(last) = taken.messages.iter().position(fills) {
+            self.messages = taken.messages.split_off(last + 1);
+            self.messages_bytes = taken.messages_bytes - bytes;
+            self.hlc = taken.hlc;
+        }
+        taken
+    }
+
     fn write(self, frames: &mut Frames) {
         if let Some(asked) = self.ping {
             frames.put(Kind::Ping, |body| body.put_u64(asked));
@@ -142,6 +159,35 @@ impl SocketWriter {
             if self.frames.is_empty() {
                 return Poll::Ready(Ok(()));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const APPEND: u8 = 1;
+    const HEARTBEAT: u8 = 7;
+
+    /// Returns a message with one entry of this size. All other fields are zero.
+    fn message(kind: u8, size: usize) -> Message {
+        let mut bytes = [&[kind][..], &[0; 12], &[1, 0, 0]].concat();
+        bytes.put_bytes(&vec![0; size]);
+        Message::decode(&bytes.into()).unwrap()
+    }
+
+    /// Goal: what a returning member lacks is copied in small parts and in order, and a heartbeat passes the rest.
+    #[test]
+    fn a_long_queue_is_taken_in_parts() {
+        let mut outbox = Outbox { hlc: 7, ..Outbox::default() };
+        assert!((0..5).all(|shard| outbox.put(ShardId(shard), message(APPEND, MESSAGES_BYTES / 2))));
+        for expected in [&[0, 1][..], &[2, 3], &[4]] {
+            assert!(outbox.put(ShardId(0), message(HEARTBEAT, 1)));
+            let taken = outbox.take();
+            assert_eq!(Vec::from_iter(taken.messages.iter().map(|(shard, _)| shard.0)), expected);
+            assert_eq!((taken.urgent.len(), taken.hlc), (1, 7));
+            assert_eq!(outbox.messages_bytes, outbox.messages.iter().map(|(_, message)| message.size()).sum::<usize>());
         }
     }
 }
