@@ -25,6 +25,12 @@ pub struct Now {
 pub trait Client {
     /// Returns whether the client has disconnected.
     fn is_gone(&self) -> bool;
+
+    /// Returns when the member that has forwarded the request last sent anything. `None` for a client of this node, and
+    /// for one that is gone.
+    fn heard(&self) -> Option<Mono> {
+        None
+    }
 }
 
 /// How long a request waits for work or for a better answer.

@@ -181,8 +181,7 @@ pub(crate) struct Shard<S: StateMachine, C> {
     frozen: Option<SnapshotOf>,
     checkpoint: Index,
     draining: bool,
-    /// This node's disk is full or hung, and the other voters suffice. As a follower it lacks new entries, so it
-    /// refuses linearizable queries.
+    /// This node's disk is full or hung, and the other voters suffice.
     steps_back: bool,
     skipped: u64,
     /// When operations were last applied.
@@ -253,6 +252,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     pub(crate) fn step_back(&mut self, steps_back: bool) {
         self.steps_back = steps_back;
+    }
+
+    /// Returns whether a query that needs newer entries would wait in vain.
+    fn gets_no_entries(&self) -> bool {
+        self.steps_back && self.status.role != Role::Leader
     }
 
     /// Follows the clocks of the voters.
@@ -593,6 +597,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             Freshness::AtLeast { index, .. } if index <= self.applied => {
                 self.settle(now, UnconfirmedReply::Answer(question), fx)
             }
+            Freshness::AtLeast { .. } if self.gets_no_entries() => refuse(fx, question.client, Unavailable::TooStale),
             Freshness::AtLeast { index, up_to } => {
                 self.reads.wait_for(index, now.mono + up_to, UnconfirmedReply::Answer(question));
             }
@@ -622,7 +627,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let is_answer = matches!(reply, UnconfirmedReply::Answer(_));
         if is_alone && !is_overtaken() {
             self.settle(now, reply, fx);
-        } else if is_answer && (self.paging.is_blocked() || (self.steps_back && self.status.role != Role::Leader)) {
+        } else if is_answer && (self.paging.is_blocked() || self.gets_no_entries()) {
             refuse(fx, reply.into_client(), Unavailable::TooStale);
         } else if self.status.role == Role::Leader || is_answer {
             self.reads.gather(now.mono + self.config.leader_wait, reply);
@@ -1139,7 +1144,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             let operation = operations.iter().next().expect("what waits has an operation");
             matches!(machine.admit(operation, &mut keys), Admission::Nothing(_)).then_some(keys)
         };
-        for (rank, key, waiter) in self.waiters.wake(|key| machine.available(key), keys_of) {
+        for (rank, key, waiter) in self.waiters.wake(now.mono, |key| machine.available(key), keys_of) {
             let Waiter { wait, deadline, client, target, .. } = waiter;
             match target {
                 WaitTarget::Answer(query) => {

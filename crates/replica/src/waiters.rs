@@ -4,13 +4,24 @@
 //! A commit that makes a task ready wakes a waiting claim, which is then proposed again. Claims are woken in the order
 //! of their arrival, and no more of them than there are ready tasks. A waiting query is answered as soon as its answer
 //! can be final. There is no polling.
+//!
+//! A lease for a client of a frozen member would hide its task and cost an attempt. So a forwarded claim is woken only
+//! when its member has been heard since the work appeared. The acknowledgement of the task's entry usually does that.
+//! Until then the claim keeps its turn, unless the member is [silent](Waiter::is_silent).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::Mono;
 use base::machine::WaitKey;
+use base::{Millis, Mono};
 
 use crate::batch::Operations;
+use crate::event::Client;
+
+/// A message counts from this long before the work appears, because an entry is acknowledged before it is applied.
+const HEARD_AHEAD: Millis = Millis(10);
+
+/// A member is silent after this time without a message. It has then missed two pings.
+const SILENT_AFTER: Millis = Millis(500);
 
 /// A waiting request.
 pub(crate) struct Waiter<Q, O, C> {
@@ -20,6 +31,13 @@ pub(crate) struct Waiter<Q, O, C> {
     pub(crate) deadline: Mono,
     pub(crate) client: C,
     pub(crate) target: WaitTarget<Q, O>,
+}
+
+impl<Q, O, C: Client> Waiter<Q, O, C> {
+    /// Returns whether the member that has forwarded the request is unlikely to receive a reply now.
+    fn is_silent(&self, now: Mono) -> bool {
+        self.client.heard().is_some_and(|heard| heard + SILENT_AFTER < now)
+    }
 }
 
 /// What the request is waiting for.
@@ -41,6 +59,8 @@ pub(crate) struct Waiters<Q, O, C> {
     under_way: BTreeMap<WaitKey, usize>,
     /// Keys with new work since claims were last woken.
     signalled: BTreeSet<WaitKey>,
+    /// Keys with work for a claim whose member has not been heard yet, and when that work appeared.
+    postponed: BTreeMap<WaitKey, Mono>,
 }
 
 impl<Q, O, C> Default for Waiters<Q, O, C> {
@@ -53,11 +73,12 @@ impl<Q, O, C> Default for Waiters<Q, O, C> {
             next_rank: 0,
             under_way: BTreeMap::new(),
             signalled: BTreeSet::new(),
+            postponed: BTreeMap::new(),
         }
     }
 }
 
-impl<Q, O, C> Waiters<Q, O, C> {
+impl<Q, O, C: Client> Waiters<Q, O, C> {
     pub(crate) fn len(&self) -> usize {
         self.by_rank.len()
     }
@@ -115,18 +136,23 @@ impl<Q, O, C> Waiters<Q, O, C> {
     /// there is work.
     pub(crate) fn wake(
         &mut self,
+        now: Mono,
         available: impl Fn(WaitKey) -> usize,
         keys_of: impl Fn(&Operations) -> Option<Vec<WaitKey>>,
     ) -> Vec<(u64, WaitKey, Waiter<Q, O, C>)> {
         let mut woken = Vec::new();
+        let postponed = std::mem::take(&mut self.postponed);
+        self.signalled.extend(postponed.keys());
         for key in std::mem::take(&mut self.signalled) {
+            let appeared = postponed.get(&key).copied().unwrap_or(now);
             let under_way = self.under_way.get(&key).copied().unwrap_or(0);
             let available = available(key);
             let mut claims = available.saturating_sub(under_way);
             let mut next = 0;
             while let Some((_, rank)) = self.by_key.range((key, next)..=(key, u64::MAX)).next().copied() {
                 next = rank + 1;
-                if let WaitTarget::Work { operations, .. } = &self.by_rank[&rank].target {
+                let waiter = &self.by_rank[&rank];
+                if let WaitTarget::Work { operations, .. } = &waiter.target {
                     // No query waits for a key of claims, and thousands of claims can wait for one task.
                     if claims == 0 {
                         break;
@@ -136,6 +162,11 @@ impl<Q, O, C> Waiters<Q, O, C> {
                     {
                         let waiter = self.remove(rank).expect("it was found by key");
                         self.park(rank, Waiter { keys, ..waiter });
+                        continue;
+                    }
+                    if waiter.client.heard().is_some_and(|heard| heard + HEARD_AHEAD < appeared) {
+                        claims -= usize::from(!waiter.is_silent(now));
+                        self.postponed.insert(key, appeared);
                         continue;
                     }
                     claims -= 1;
@@ -149,11 +180,17 @@ impl<Q, O, C> Waiters<Q, O, C> {
         woken
     }
 
-    /// Removes and returns the requests whose deadline has passed.
+    /// Removes and returns the requests whose deadline has passed. Those of a silent member wait until it is heard or
+    /// its connection ends, because a late claim can still lease a task.
     pub(crate) fn take_late(&mut self, now: Mono) -> Vec<Waiter<Q, O, C>> {
         let mut late = Vec::new();
         while let Some((_, rank)) = self.by_deadline.first().copied().filter(|(deadline, _)| *deadline <= now) {
-            late.extend(self.remove(rank));
+            match self.remove(rank) {
+                Some(waiter) if waiter.is_silent(now) => {
+                    self.park(rank, Waiter { deadline: now + SILENT_AFTER, ..waiter })
+                }
+                waiter => late.extend(waiter),
+            }
         }
         late
     }
@@ -179,10 +216,45 @@ impl<Q, O, C> Waiters<Q, O, C> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
 
     const A: WaitKey = WaitKey(1);
     const B: WaitKey = WaitKey(2);
+
+    impl Client for u64 {
+        fn is_gone(&self) -> bool {
+            false
+        }
+    }
+
+    /// A client of the member that was heard at this time.
+    impl Client for &Cell<u64> {
+        fn is_gone(&self) -> bool {
+            false
+        }
+
+        fn heard(&self) -> Option<Mono> {
+            Some(Mono(self.get()))
+        }
+    }
+
+    /// Returns a line with a claim of each member, and new work.
+    fn forwarded(members: &[Cell<u64>]) -> Waiters<(), (), &Cell<u64>> {
+        let mut waiters = Waiters::default();
+        for (wait, client) in (0..).zip(members) {
+            let target = WaitTarget::Work { operations: Operations::default(), nothing: () };
+            waiters.park(wait, Waiter { wait, keys: vec![A], deadline: Mono(2_000), client, target });
+        }
+        waiters.signal(A);
+        waiters
+    }
+
+    /// Returns the members whose claims one task wakes.
+    fn wake_at(waiters: &mut Waiters<(), (), &Cell<u64>>, now: u64) -> Vec<u64> {
+        waiters.wake(Mono(now), |_| 1, |_| None).iter().map(|(rank, _, _)| *rank).collect()
+    }
 
     fn claim(wait: u64, keys: &[WaitKey], deadline: u64) -> Waiter<(), (), u64> {
         let target = WaitTarget::Work { operations: Operations::default(), nothing: () };
@@ -195,7 +267,7 @@ mod tests {
 
     /// Wakes requests while each key has work for `available` claims.
     fn wake(waiters: &mut Waiters<(), (), u64>, available: usize) -> Vec<(u64, WaitKey, Waiter<(), (), u64>)> {
-        waiters.wake(|_| available, |_| None)
+        waiters.wake(Mono(0), |_| available, |_| None)
     }
 
     fn clients(woken: &[(u64, WaitKey, Waiter<(), (), u64>)]) -> Vec<u64> {
@@ -220,6 +292,28 @@ mod tests {
         waiters.settled(A);
         assert_eq!(clients(&wake(&mut waiters, 1)), [10]);
         assert_eq!(waiters.len(), 1);
+    }
+
+    #[test]
+    fn a_forwarded_claim_keeps_its_turn_until_its_member_is_heard() {
+        let members = [Cell::new(900), Cell::new(995)];
+        let mut waiters = forwarded(&members);
+        assert!(wake_at(&mut waiters, 1_000).is_empty());
+        members[0].set(1_001);
+        waiters.signal(A);
+        assert_eq!(wake_at(&mut waiters, 1_200), [0], "also after a long turn with further work");
+    }
+
+    #[test]
+    fn the_claim_of_a_silent_member_is_passed_over_until_it_is_heard() {
+        let members = [Cell::new(900), Cell::new(995)];
+        let mut waiters = forwarded(&members);
+        assert!(wake_at(&mut waiters, 1_000).is_empty() && wake_at(&mut waiters, 1_400).is_empty());
+        assert_eq!(wake_at(&mut waiters, 1_401), [1]);
+        waiters.settled(A);
+        assert!(wake_at(&mut waiters, 2_000).is_empty() && waiters.take_late(Mono(2_000)).is_empty());
+        members[0].set(2_100);
+        assert_eq!(wake_at(&mut waiters, 2_200), [0]);
     }
 
     #[test]
@@ -278,7 +372,7 @@ mod tests {
             waiters.park(rank, claim(wait, &[A], 100));
         }
         waiters.signal(A);
-        assert!(waiters.wake(|_| usize::MAX, |_| Some(vec![B])).is_empty());
+        assert!(waiters.wake(Mono(0), |_| usize::MAX, |_| Some(vec![B])).is_empty());
         waiters.signal(A);
         assert!(wake(&mut waiters, 2).is_empty());
         waiters.signal(B);

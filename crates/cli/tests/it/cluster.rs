@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::process::{Answer, Codeq, End, eventually, free_ports, ready, request, run};
 
 pub(crate) const TASKS: &str = "/v1/codeq/tasks";
-const NAMES: [&str; 3] = ["node-a", "node-b", "node-c"];
+pub(crate) const NAMES: [&str; 3] = ["node-a", "node-b", "node-c"];
 
 /// Three nodes with the environment of a codeQ cluster.
 struct Three {
@@ -220,7 +220,7 @@ impl Plain {
     }
 
     /// Waits until a node reports that it is not ready, with this reason.
-    fn waits_for(&self, place: usize, why: &str) {
+    pub(crate) fn waits_for(&self, place: usize, why: &str) {
         eventually(why, || {
             let answer = request(&self.addr(place), "/readyz", None, None).ok()?;
             (answer.status == 503 && answer.body.contains(why)).then_some(())
@@ -252,6 +252,34 @@ pub(crate) fn stop(nodes: Vec<Codeq>) {
         let end = node.end();
         assert_eq!(end.status, Some(0), "{}", end.output);
     }
+}
+
+/// Goal: a claim that waits at a frozen follower does not use up the only attempt of a task. When the follower runs
+/// again, it reports its own pause.
+#[test]
+fn a_frozen_follower_takes_no_task() {
+    let plain = Plain::new();
+    // The first founder leads throughout.
+    let flags = ["--initial-cluster", &plain.list(), "--election-timeout", "10s"];
+    let nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &flags)).collect();
+    (0..3).for_each(|place| ready(&plain.addr(place)));
+    let ask = |place: usize, path: &str, body| request(&plain.addr(place), path, None, body);
+    let claim = |place| ask(place, &format!("{TASKS}/claim"), Some(r#"{"commands":["once"],"waitSeconds":30}"#));
+    std::thread::scope(|scope| {
+        // Its end kills the nodes, which ends the waiting claim.
+        let mut nodes = nodes;
+        scope.spawn(|| claim(2));
+        eventually("the claim waits", || ask(2, "/metrics", None).ok()?.body.contains("codeq_waiters 1").then_some(()));
+        // This request follows the claim to the leader.
+        assert_eq!(ask(2, TASKS, Some(r#"{"command":"other","payload":{}}"#)).unwrap().status, 202);
+        nodes[2].signal(Signal::SIGSTOP);
+        let task = r#"{"command":"once","payload":{},"maxAttempts":1,"delaySeconds":1}"#;
+        let (created, claimed) = (ask(0, TASKS, Some(task)).unwrap(), claim(1).unwrap());
+        assert_eq!(claimed.status, 200, "{claimed:?}");
+        assert_eq!(claimed.json()["id"], created.json()["id"]);
+        nodes[2].signal(Signal::SIGCONT);
+        nodes[2].wait_for("this node was paused");
+    });
 }
 
 /// Goal: two of three listed nodes do not form a cluster. A node with another token does not count; it reports the

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base::Mono;
 use base::machine::StateMachine;
-use tokio::time::interval;
+use tokio::time::{MissedTickBehavior, interval};
 
 use crate::health::alarms::AlarmKind;
 use crate::health::contacts::{BrokenLinks, OneWay, log_silent};
@@ -23,6 +23,10 @@ use crate::status::Stage;
 /// Interval between checks of the other members.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// A check that is this late shows that the node itself was paused. It has not read its connections meanwhile, so
+/// it would blame the others.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+
 /// Interval between checks of the alarm conditions.
 const ALARM_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -31,15 +35,16 @@ const ALARM_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
     let mut due = interval(state.peers.config.health_interval.to_std());
     let mut look = interval(POLL_INTERVAL);
+    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut silent = BTreeMap::new();
     let mut one_way = OneWay::default();
     let mut broken = BrokenLinks::default();
     let mut status = state.published.status.subscribe();
     let mut members = MemberMonitor::default();
     loop {
-        let is_due = tokio::select! {
-            _ = due.tick() => true,
-            _ = look.tick() => false,
+        let (is_due, planned) = tokio::select! {
+            planned = due.tick() => (true, planned),
+            planned = look.tick() => (false, planned),
             // The sender lives in `state`.
             _ = status.changed() => {
                 report_changes(&state);
@@ -51,6 +56,14 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
             report_to_all(&state);
         } else {
             report_changes(&state);
+        }
+        let late = planned.elapsed();
+        if late >= PAUSE_MIN {
+            if !is_due {
+                let ms = late.as_millis();
+                tracing::info!(event = "node.paused", "this node was paused or overloaded for at least {ms} ms");
+            }
+            continue;
         }
         let troubles = state.own_troubles(now);
         broken.check(&state, now, &troubles);

@@ -1,10 +1,10 @@
 //! Answers to requests that another node has forwarded: the loop queues them, and the connection's task sends them.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use base::ShardId;
 use base::machine::StateMachine;
+use base::{Mono, ShardId};
 use parking_lot::Mutex;
 use replica::Reply;
 use tokio::sync::Notify;
@@ -16,6 +16,8 @@ pub(crate) struct Answers<S: StateMachine> {
     parked: Mutex<BTreeMap<u64, (ShardId, u64)>>,
     pub(crate) wake: Notify,
     closed: AtomicBool,
+    /// When the last frame arrived on the connection.
+    heard: AtomicU64,
 }
 
 impl<S: StateMachine> Answers<S> {
@@ -25,6 +27,7 @@ impl<S: StateMachine> Answers<S> {
             parked: Mutex::new(BTreeMap::new()),
             wake: Notify::new(),
             closed: AtomicBool::new(false),
+            heard: AtomicU64::new(0),
         }
     }
 
@@ -56,6 +59,15 @@ impl<S: StateMachine> Answers<S> {
             }
         }
         taken
+    }
+
+    pub(crate) fn on_heard(&self, now: Mono) {
+        self.heard.store(now.0, Ordering::Relaxed);
+    }
+
+    /// When the last frame arrived, unless the connection has ended.
+    pub(crate) fn heard(&self) -> Option<Mono> {
+        (!self.is_closed()).then(|| Mono(self.heard.load(Ordering::Relaxed)))
     }
 
     pub(crate) fn is_closed(&self) -> bool {

@@ -222,8 +222,10 @@ async fn serve<S: StateMachine>(
                 Some(frame) => frame,
                 None => next_frame(&state.clock, &mut reader).await?,
             };
+            let now = state.clock.now().mono;
+            answers.on_heard(now);
             if let Some(link) = state.peers.links.get(id) {
-                link.on_spoke(state.clock.now().mono);
+                link.on_spoke(now);
             }
             match kind {
                 Kind::Messages => take_messages(&state, id, &body)?,

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use base::Mono;
 use base::machine::StateMachine;
 use parking_lot::Mutex;
 use replica::{Client, Reply};
@@ -33,6 +34,13 @@ impl<S: StateMachine> Client for ReplyTo<S> {
         match self {
             ReplyTo::Local { sender, .. } => sender.is_closed(),
             ReplyTo::Remote { answers, .. } => answers.is_closed(),
+        }
+    }
+
+    fn heard(&self) -> Option<Mono> {
+        match self {
+            ReplyTo::Local { .. } => None,
+            ReplyTo::Remote { answers, .. } => answers.heard(),
         }
     }
 }

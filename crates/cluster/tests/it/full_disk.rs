@@ -1,7 +1,7 @@
 //! Members with full disks. The tests simulate a full disk with a limit above the size of any disk.
 
-use codeq_cluster::{Freshness, Handle, NodeConfig, Room, Unavailable};
-use harness::until;
+use codeq_cluster::{Freshness, Handle, Index, Millis, NodeConfig, Room, Unavailable};
+use harness::{PATIENCE, until};
 
 use crate::register::Register;
 use crate::three_nodes::{SHARD, Three, eventually, read, write};
@@ -54,6 +54,9 @@ async fn one_full_disk_stops_nobody() {
     let refusal = async || ask(three.node(full)).await.err();
     until("its state is behind the others", refusal, |why| *why == Some(Unavailable::TooStale)).await;
     let node = three.node(full).clone();
+    let later = Freshness::AtLeast { index: Index(1_000), up_to: Millis(3_600_000) };
+    let answer = tokio::time::timeout(PATIENCE, node.ask(SHARD, (), later, None, None)).await;
+    assert_eq!(answer.expect("it does not wait for entries"), Err(Unavailable::TooStale));
     let is_ready =
         || codeq_cluster::http::checks(&node.inspect(), false).iter().all(|check| check.name != "storage" || check.ok);
     eventually("it says that it is not ready", || !is_ready()).await;
