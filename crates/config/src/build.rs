@@ -402,8 +402,9 @@ fn check_directory(values: &Values, identity: &Identity, problems: &mut Vec<Stri
         });
     };
     differs("storage.provider", &identity.provider);
-    let shards = identity.shards.to_string();
-    differs("shards", &shards);
+    if identity.cluster != 0 {
+        differs("shards", &identity.shards.to_string());
+    }
     if values.is_given("cluster.nodeId") {
         differs("cluster.nodeId", &identity.node);
     }

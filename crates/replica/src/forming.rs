@@ -1,10 +1,14 @@
 //! Founds a cluster of new nodes exactly once.
 //!
 //! Nodes that know each other exchange greetings repeatedly. When all required nodes are present, have matching
-//! settings and belong to no cluster, one of them proposes the cluster: its id and its founders. A node accepts only
-//! one proposal during the life of its data directory, and includes it in its greetings from then on. A node that has
-//! seen the acceptance of all founders knows that the cluster is founded. All founders must accept, not only a
-//! majority: two nodes with wiped disks could otherwise found an empty cluster beside the data of a third one.
+//! settings and belong to no cluster, one of them proposes the cluster: its id and its founders. A node accepts the
+//! first proposal that names it, and includes it in its greetings from then on. A node that has seen the acceptance of
+//! all founders knows that the cluster is founded. All founders must accept, not only a majority: two nodes with wiped
+//! disks could otherwise found an empty cluster beside the data of a third one.
+//!
+//! If there are more nodes than founders, proposals can compete for a node. A proposal is *void* when one of its
+//! founders has accepted one with a lower id, or belongs to another cluster. A node gives up only a void proposal, and
+//! only for a lower one or for a cluster. So a void proposal never gets all acceptances, and one competitor does.
 //!
 //! A node that can found a cluster alone and knows addresses of other nodes first looks for a cluster there, for at
 //! most [`SEARCH`]. If several such nodes find each other, the one with the lowest name founds the cluster and the
@@ -22,6 +26,9 @@ use base::{Incarnation, Millis, Mono};
 
 /// Maximum age of a greeting that counts as contact.
 const CONTACT: Millis = Millis(2_000);
+
+/// Time after which a conflict that has not recurred is forgotten.
+const OBSTACLE_KEPT: Millis = Millis(60_000);
 
 /// Maximum time that a node looks for an existing cluster before it founds one alone. It covers nodes that start one
 /// after the other, and names that a resolver does not know yet.
@@ -148,7 +155,8 @@ pub struct Forming {
     seen: BTreeMap<String, (Mono, Greeting)>,
     /// Names of the founders that have accepted the same proposal.
     acceptances: BTreeSet<String>,
-    conflict: Option<Conflict>,
+    /// What last kept this node from another one, and when, by the name or the address of that node.
+    obstacles: BTreeMap<String, (Mono, String)>,
 }
 
 impl Forming {
@@ -156,7 +164,7 @@ impl Forming {
     pub fn new(own: Greeting) -> Forming {
         let acceptances = own.accepted.iter().map(|_| own.me.name.clone()).collect();
         let search = Search::new(&own);
-        Forming { own, search, seen: BTreeMap::new(), acceptances, conflict: None }
+        Forming { own, search, seen: BTreeMap::new(), acceptances, obstacles: BTreeMap::new() }
     }
 
     /// Returns this node's greeting.
@@ -181,30 +189,41 @@ impl Forming {
             return Vec::new();
         }
         if let Some(conflict) = self.disagreement(&other) {
-            return self.report(conflict);
+            let is_new = self.on_obstacle(now, &conflict.other, &conflict.text);
+            return is_new.then_some(Step::Conflict(conflict)).into_iter().collect();
         }
         self.meet(&other.me.peer);
         other.acquaintances.iter().for_each(|address| self.meet(address));
-        let mut steps = Vec::new();
-        if let Some(proposal) = &other.accepted {
-            match &self.own.accepted {
-                None if proposal.founders.iter().any(|founder| founder.id == self.own.me.id) => {
-                    steps.push(Step::Accept(proposal.clone()));
+        self.seen.insert(other.me.name.clone(), (now, other.clone()));
+        let own = self.own.accepted.as_ref();
+        let is_free = own.is_none_or(|own| self.is_void(own));
+        if let Some(proposal) = other.accepted {
+            if own == Some(&proposal) {
+                self.acceptances.insert(other.me.name);
+                if other.cluster == Some(proposal.cluster) {
+                    return vec![Step::Formed(proposal)];
                 }
-                Some(own) if own == proposal => {
-                    self.acceptances.insert(other.me.name.clone());
-                    if other.cluster == Some(own.cluster) {
-                        steps.push(Step::Formed(own.clone()));
-                    }
-                }
-                _ => {}
+            } else if is_free && proposal.names(&self.own.me) && own.is_none_or(|own| proposal.cluster < own.cluster) {
+                return vec![Step::Accept(proposal)];
             }
         }
-        if other.cluster.is_some() && steps.is_empty() && self.own.accepted.is_none() {
-            steps.push(Step::Ask(answered_at.unwrap_or(&other.me.peer).to_owned()));
-        }
-        self.seen.insert(other.me.name.clone(), (now, other));
-        steps
+        let asks = is_free && other.cluster.is_some();
+        asks.then(|| Step::Ask(answered_at.unwrap_or(&other.me.peer).to_owned())).into_iter().collect()
+    }
+
+    /// Records why this node and another one refuse each other. Returns whether the reason is new.
+    pub fn on_obstacle(&mut self, now: Mono, other: &str, text: &str) -> bool {
+        self.obstacles.retain(|_, (when, _)| now - *when < OBSTACLE_KEPT);
+        self.obstacles.insert(other.into(), (now, text.into())).is_none_or(|(_, known)| known != text)
+    }
+
+    /// Returns whether a greeting has shown that this proposal can never become a cluster.
+    fn is_void(&self, proposal: &Proposal) -> bool {
+        let mut founders = self.seen.values().map(|(_, other)| other).filter(|other| proposal.names(&other.me));
+        founders.any(|founder| match founder.cluster {
+            Some(cluster) => cluster != proposal.cluster,
+            None => founder.accepted.as_ref().is_some_and(|theirs| theirs.cluster < proposal.cluster),
+        })
     }
 
     /// Records that the proposal of [`Step::Accept`] is durable.
@@ -241,14 +260,22 @@ impl Forming {
         several.into_iter().chain([Step::Accept(proposal)]).collect()
     }
 
-    /// Returns the progress as text for operators: the known and missing nodes or, if there is a cluster, why it has
-    /// not admitted this node. `refused` is the reason that the cluster has given.
+    /// Returns the progress as text for operators: the known and missing nodes with an obstacle or, if there is a
+    /// cluster, why it has not admitted this node. `refused` is the reason that the cluster has given.
     pub fn progress(&self, now: Mono, refused: &str) -> String {
         let formed = self.in_contact(now).find_map(|other| Some((&other.me.name, other.cluster?)));
         if let Some((name, cluster)) = formed {
             let why = if refused.is_empty() { String::new() } else { format!(": {refused}") };
             return format!("{name} belongs to cluster {cluster}, which has not admitted this node{why}");
         }
+        match self.obstacles.values().find(|(when, _)| now - *when < CONTACT) {
+            Some((_, obstacle)) => format!("{}; {obstacle}", self.attendance(now)),
+            None => self.attendance(now),
+        }
+    }
+
+    /// Returns the known and the missing nodes as text.
+    fn attendance(&self, now: Mono) -> String {
         let known = 1 + self.in_contact(now).count();
         match &self.own.plan {
             Plan::List(names) => {
@@ -359,10 +386,10 @@ impl Forming {
                 conflict(name, &list(names), text)
             }
             _ => match (&own.accepted, &other.accepted) {
-                (Some(ours), Some(theirs)) if ours != theirs => {
+                (Some(ours), Some(theirs)) if !ours.founders.iter().any(|founder| theirs.names(founder)) => {
                     let text = format!(
-                        "{name} has accepted cluster {}, {here} cluster {}; these two nodes have stored nothing: empty \
-                         the data directory of one of them and start it again",
+                        "{name} has accepted cluster {}, and {here} cluster {} with other founders, so two clusters \
+                         may form; cluster.bootstrapExpect must be more than half of the nodes that start together",
                         theirs.cluster, ours.cluster
                     );
                     conflict(&theirs.cluster.to_string(), &ours.cluster.to_string(), text)
@@ -381,14 +408,6 @@ impl Forming {
                 _ => None,
             },
         }
-    }
-
-    fn report(&mut self, conflict: Conflict) -> Vec<Step> {
-        if self.conflict.as_ref() == Some(&conflict) {
-            return Vec::new();
-        }
-        self.conflict = Some(conflict.clone());
-        vec![Step::Conflict(conflict)]
     }
 }
 
@@ -415,6 +434,11 @@ impl Proposal {
     pub fn alone(label: &str, me: Member, shards: u16, incarnation: Incarnation) -> Proposal {
         let cluster = cluster_id(label, std::iter::once(me.id));
         Proposal { cluster, incarnation, shards, first: me.name.clone(), founders: vec![me] }
+    }
+
+    /// Returns whether the node, with its present data directory, is a founder.
+    fn names(&self, node: &Member) -> bool {
+        self.founders.iter().any(|founder| founder.id == node.id)
     }
 
     /// Appends the proposal's bytes.
@@ -507,256 +531,4 @@ fn flag(reader: &mut Reader<'_>) -> Result<bool, Malformed> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn greeting(name: &str, id: u64, plan: Plan) -> Greeting {
-        let peer = format!("{name}:7000");
-        let me = Member { id, name: name.into(), peer, url: String::new() };
-        Greeting {
-            label: "codeq".into(),
-            me,
-            shards: 1,
-            plan,
-            bootstrap: false,
-            accepted: None,
-            cluster: None,
-            acquaintances: vec![],
-        }
-    }
-
-    fn list(names: &[&str]) -> Plan {
-        Plan::List(names.iter().map(|name| name.to_string()).collect())
-    }
-
-    /// Simulated nodes. Each one is in contact with all others that are up. Accepted proposals are durable.
-    struct World {
-        nodes: Vec<Forming>,
-        up: Vec<bool>,
-        formed: Vec<Option<Proposal>>,
-        conflicts: Vec<String>,
-        several: Vec<(usize, Vec<String>)>,
-        asked: Vec<(usize, String)>,
-        now: Mono,
-    }
-
-    impl World {
-        fn new(greetings: Vec<Greeting>) -> World {
-            let count = greetings.len();
-            World {
-                nodes: greetings.into_iter().map(Forming::new).collect(),
-                up: vec![true; count],
-                formed: vec![None; count],
-                conflicts: vec![],
-                several: vec![],
-                asked: vec![],
-                now: Mono(1_000),
-            }
-        }
-
-        fn take(&mut self, node: usize, steps: Vec<Step>) {
-            for step in steps {
-                match step {
-                    Step::Accept(proposal) => self.nodes[node].on_accepted(proposal),
-                    Step::Formed(proposal) => {
-                        assert!(self.formed[node].as_ref().is_none_or(|formed| *formed == proposal));
-                        self.nodes[node].own.cluster = Some(proposal.cluster);
-                        self.formed[node] = Some(proposal);
-                    }
-                    Step::Ask(address) => self.asked.push((node, address)),
-                    Step::Several(names) => self.several.push((node, names)),
-                    Step::Conflict(conflict) => self.conflicts.push(conflict.text),
-                }
-            }
-        }
-
-        fn round(&mut self) {
-            self.now = self.now + Millis(200);
-            for from in 0..self.nodes.len() {
-                for to in 0..self.nodes.len() {
-                    if from != to && self.up[from] && self.up[to] {
-                        let mut bytes = Vec::new();
-                        self.nodes[from].greeting().encode(&mut bytes);
-                        let mut reader = Reader::new(&bytes);
-                        let greeting = Greeting::decode(&mut reader).expect("it was encoded here");
-                        reader.finish().expect("it was read whole");
-                        let steps = self.nodes[to].on_greeting(self.now, greeting, None);
-                        self.take(to, steps);
-                    }
-                }
-                if self.up[from] {
-                    let steps = self.nodes[from].tick(self.now, Incarnation(100 + from as u64));
-                    self.take(from, steps);
-                }
-            }
-        }
-
-        fn formed(&self) -> usize {
-            self.formed.iter().flatten().count()
-        }
-    }
-
-    fn three() -> World {
-        let names = ["a", "b", "c"];
-        World::new(names.iter().zip(1..).map(|(name, id)| greeting(name, id, list(&names))).collect())
-    }
-
-    #[test]
-    fn listed_nodes_found_one_cluster_when_all_are_there() {
-        let mut world = three();
-        world.up[2] = false;
-        (0..50).for_each(|_| world.round());
-        assert_eq!(world.formed(), 0, "two of three must wait");
-        assert_eq!(world.nodes[0].progress(world.now, ""), "2 of 3 nodes known, c is missing");
-        assert_eq!(three().nodes[0].progress(Mono(0), ""), "1 of 3 nodes known, b and c are missing");
-        world.up[2] = true;
-        (0..5).for_each(|_| world.round());
-        assert_eq!(world.formed(), 3);
-        let first = world.formed[0].clone().expect("it is founded");
-        assert!(world.formed.iter().all(|formed| formed.as_ref() == Some(&first)));
-        assert_eq!((first.first.as_str(), first.incarnation, first.founders.len()), ("a", Incarnation(100), 3));
-    }
-
-    #[test]
-    fn a_flagged_node_proposes_and_two_of_them_still_found_one_cluster() {
-        let mut world = three();
-        world.nodes[1].own.bootstrap = true;
-        world.nodes[2].own.bootstrap = true;
-        (0..5).for_each(|_| world.round());
-        assert_eq!(world.formed(), 3);
-        assert_eq!(world.formed[0].as_ref().map(|proposal| proposal.first.as_str()), Some("b"));
-        assert_eq!(world.several, [(1, vec!["b".to_owned(), "c".to_owned()])], "the one that proposes says so, once");
-    }
-
-    #[test]
-    fn whoever_dies_on_the_way_finds_the_same_cluster_when_it_comes_back() {
-        for dies in 0..3 {
-            for after in 1..5 {
-                let mut world = three();
-                (0..after).for_each(|_| world.round());
-                world.up[dies] = false;
-                (0..20).for_each(|_| world.round());
-                // The accepted proposal is durable. All other state is lost.
-                let own = world.nodes[dies].own.clone();
-                world.nodes[dies] = Forming::new(own);
-                world.up[dies] = true;
-                (0..5).for_each(|_| world.round());
-                assert_eq!(world.formed(), 3, "node {dies} died after {after} rounds");
-                assert!(world.conflicts.is_empty());
-            }
-        }
-    }
-
-    #[test]
-    fn expected_nodes_found_with_as_many_as_were_asked_for() {
-        let mut world = World::new((1..5).map(|id| greeting(&format!("n{id}"), id, Plan::Expect(3))).collect());
-        (0..5).for_each(|_| world.round());
-        assert_eq!(world.formed(), 3, "the fourth finds a cluster that it can join");
-        assert!(world.formed[3].is_none());
-        assert!(world.asked.iter().any(|(node, _)| *node == 3));
-        assert!(world.nodes[3].own.accepted.is_none());
-    }
-
-    /// Returns nodes with these plans that know all addresses.
-    fn each_alone(plans: &[(&str, Plan)]) -> World {
-        let all: Vec<String> = plans.iter().map(|(name, _)| format!("{name}:7000")).collect();
-        let greetings = plans
-            .iter()
-            .zip(1..)
-            .map(|((name, plan), id)| Greeting { acquaintances: all.clone(), ..greeting(name, id, plan.clone()) });
-        World::new(greetings.collect())
-    }
-
-    #[test]
-    fn nodes_that_may_each_found_alone_and_know_each_other_found_one_cluster() {
-        let mut world = each_alone(&["a", "b", "c"].map(|name| (name, Plan::Expect(1))));
-        (0..100).for_each(|_| world.round());
-        assert!(world.formed[0].is_some() && world.formed() == 1, "the lowest name founds");
-        assert!((1..3).all(|node| world.asked.contains(&(node, "a:7000".into()))), "the others join");
-        assert!(world.conflicts.is_empty(), "{:?}", world.conflicts);
-        // The first node loses its disk and restarts with the same settings. One of the others is a member by now.
-        world.nodes[1].own.cluster = world.formed[0].as_ref().map(|founded| founded.cluster);
-        world.nodes[0] = Forming::new(Greeting {
-            acquaintances: vec!["b:7000".into(), "c:7000".into()],
-            ..greeting("a", 50, Plan::Expect(1))
-        });
-        world.formed[0] = None;
-        (0..100).for_each(|_| world.round());
-        assert_eq!(world.formed(), 0);
-        assert!(world.asked.contains(&(0, "b:7000".into())));
-    }
-
-    #[test]
-    fn a_node_that_may_found_alone_waits_for_others_only_for_a_while() {
-        let mut world = each_alone(&[("a", Plan::Expect(1)), ("b", Plan::Expect(1))]);
-        world.up[1] = false;
-        (0..45).for_each(|_| world.round());
-        assert_eq!(world.formed(), 0, "9 s");
-        (0..10).for_each(|_| world.round());
-        assert_eq!(world.formed(), 1, "11 s");
-        let mut alone = World::new(vec![greeting("a", 1, Plan::Expect(1))]);
-        (0..2).for_each(|_| alone.round());
-        assert_eq!(alone.formed(), 1, "it knows no address");
-        let mut waited_for = each_alone(&[("a", Plan::Join), ("b", Plan::Expect(1))]);
-        (0..20).for_each(|_| waited_for.round());
-        assert!(waited_for.formed[1].is_some(), "the other one waits to be admitted");
-    }
-
-    #[test]
-    fn a_list_of_only_itself_is_complete() {
-        let mut world = World::new(vec![greeting("a", 1, list(&["a"]))]);
-        (0..2).for_each(|_| world.round());
-        assert_eq!(world.formed(), 1);
-    }
-
-    #[test]
-    fn a_wiped_node_founds_nothing_with_the_others_data() {
-        let mut world = three();
-        world.round();
-        (0..5).for_each(|_| world.round());
-        // Two of the three nodes lose their disks. They try to found a cluster again, which the third node's cluster
-        // prevents.
-        for node in [1, 2] {
-            let fresh = greeting(["a", "b", "c"][node], 50 + node as u64, list(&["a", "b", "c"]));
-            world.nodes[node] = Forming::new(fresh);
-            world.formed[node] = None;
-        }
-        (0..50).for_each(|_| world.round());
-        assert_eq!(world.formed(), 1);
-        // They request admission from the third node, like new nodes.
-        assert!([1, 2].iter().all(|node| world.asked.contains(&(*node, "a:7000".into()))));
-    }
-
-    #[test]
-    fn nodes_that_do_not_fit_say_so_once() {
-        let cases = [
-            (greeting("b", 2, list(&["a", "b", "c"])), "cluster.initialCluster names"),
-            (Greeting { label: "other".into(), ..greeting("b", 2, list(&["a", "b"])) }, "cluster.clusterToken"),
-            (Greeting { shards: 4, ..greeting("b", 2, list(&["a", "b"])) }, "was started with shards"),
-            (greeting("a", 2, list(&["a", "b"])), "also has the name a"),
-            (greeting("z", 2, Plan::Expect(2)), "is not in cluster.initialCluster"),
-        ];
-        for (other, expected) in cases {
-            let mut world = World::new(vec![greeting("a", 1, list(&["a", "b"])), other]);
-            (0..5).for_each(|_| world.round());
-            assert_eq!(world.formed(), 0);
-            assert!(world.conflicts[0].contains(expected), "{:?}", world.conflicts);
-            assert!(world.conflicts.len() <= 2, "each side says it once: {:?}", world.conflicts);
-        }
-    }
-
-    #[test]
-    fn other_bytes_are_no_greeting() {
-        let mut whole = greeting("a", 1, list(&["a", "b"]));
-        whole.accepted = Some(Proposal {
-            cluster: ClusterId(7),
-            incarnation: Incarnation(8),
-            shards: 1,
-            founders: vec![whole.me.clone()],
-            first: "a".into(),
-        });
-        let mut bytes = Vec::new();
-        whole.encode(&mut bytes);
-        assert!((0..bytes.len()).all(|length| Greeting::decode(&mut Reader::new(&bytes[..length])).is_err()));
-    }
-}
+mod tests;

@@ -4,11 +4,11 @@ use std::os::unix::fs::PermissionsExt;
 
 use nix::sys::signal::Signal;
 
-use crate::cluster::{Plain, stop};
-use crate::process::{Codeq, ready, request};
+use crate::cluster::{NAMES, Plain, stop};
+use crate::process::{Codeq, ready, request, run};
 
 /// Goal: nodes with different expected cluster sizes do not form a cluster, and both report the setting with both
-/// values.
+/// values. A recovery does not take their empty directories for damaged ones.
 #[test]
 fn nodes_that_do_not_fit_together_say_why() {
     let plain = Plain::new();
@@ -24,6 +24,25 @@ fn nodes_that_do_not_fit_together_say_why() {
     for place in 0..2 {
         assert_eq!(request(&plain.addr(place), "/readyz", None, None).expect("it answers").status, 503);
     }
+    stop(nodes);
+    let refused = run(&["recover", "apply", &plain.folder.path().join(NAMES[0]).display().to_string()], &[]);
+    assert!(refused.status == Some(1) && refused.output.contains("has not joined a cluster"), "{refused:?}");
+}
+
+/// Goal: `/readyz` names each wrong setting of a founder, which joins with the same directory after the correction.
+#[test]
+fn a_founder_with_wrong_settings_can_be_corrected() {
+    let plain = Plain::new();
+    let listed = ["--initial-cluster", &plain.list()];
+    let mut nodes: Vec<Codeq> = (0..2).map(|place| plain.start(place, &listed)).collect();
+    for (wrong, reason) in [("--cluster-token=other", "cluster.clusterToken is"), ("--shards=2", "started with shards")]
+    {
+        let founder = plain.start(2, &[&listed[..], &[wrong]].concat());
+        (0..3).for_each(|place| plain.waits_for(place, reason));
+        stop(vec![founder]);
+    }
+    nodes.push(plain.start(2, &listed));
+    (0..3).for_each(|place| ready(&plain.addr(place)));
     stop(nodes);
 }
 

@@ -26,6 +26,8 @@ pub(crate) enum Discovery {
     Greeting(Box<Greeting>, Option<String>),
     /// Addresses given by an operator.
     Addresses(Vec<String>),
+    /// The node at this address has refused a greeting, or this node has refused its answer.
+    Refused { address: String, reason: String },
     /// It was admitted to a cluster.
     Admitted(Cluster),
 }

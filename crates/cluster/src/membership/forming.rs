@@ -67,6 +67,10 @@ async fn form_cluster<S: StateMachine>(
                     addresses.iter().for_each(|address| forming.meet(address));
                     Vec::new()
                 }
+                Some(Discovery::Refused { address, reason }) => {
+                    forming.on_obstacle(now, &address, &reason);
+                    Vec::new()
+                }
                 Some(Discovery::Admitted(cluster)) => {
                     state.membership.greeting.lock().cluster = Some(cluster.id);
                     return Some(Ok(Joined::Admitted(cluster)));
@@ -118,7 +122,6 @@ async fn form_cluster<S: StateMachine>(
                         .with("theirs", theirs)
                         .with("ours", ours);
                     state.events.emit(conflict);
-                    *state.membership.wait_reason.lock() = text;
                 }
             }
         }

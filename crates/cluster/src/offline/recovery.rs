@@ -206,6 +206,10 @@ impl Survivor {
             return Err(StorageError::Foreign { directory: path.display().to_string(), what });
         };
         let directory = DataDir::open(path)?;
+        if identity.cluster == 0 {
+            let what = "its node has not joined a cluster, and has no data; name the directory of another node".into();
+            return Err(StorageError::Foreign { directory: path.display().to_string(), what });
+        }
         let log_disk = match copy {
             Some(copy) => RealDisk::new(copy.join("wal")),
             None => directory.log_disk()?,

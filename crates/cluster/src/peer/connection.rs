@@ -290,6 +290,10 @@ pub(crate) async fn greet<S: StateMachine>(state: Arc<State<S>>, address: String
         if let Some(failure) = failed {
             let text = failure.to_string();
             failure.report(&state.events, &address, Level::Info, text != reported);
+            if let Failure::Refused(refusal) = failure {
+                let refused = Discovery::Refused { address: address.clone(), reason: refusal.text };
+                drop(state.membership.discovery.send(refused));
+            }
             reported = text;
         }
         sleep(GREETING_INTERVAL).await;

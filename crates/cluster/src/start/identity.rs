@@ -34,7 +34,7 @@ pub(crate) fn identify(
         Some(directory) => directory.identity().map_err(StartError::Storage)?,
         None => None,
     };
-    let (Some(identity), Some(directory)) = (recorded, directory) else {
+    let (Some(mut identity), Some(directory)) = (recorded, directory) else {
         let identity = Identity {
             node: config.name.clone(),
             incarnation: random_incarnation(),
@@ -55,11 +55,16 @@ pub(crate) fn identify(
         let (recorded, given) = (recorded.to_string(), given.to_string());
         StartError::Differs { directory: path.clone(), what, recorded, given }
     };
-    if identity.shards != config.shards {
-        return Err(differs("shards", &identity.shards, &config.shards));
-    }
     if config.name_is_given && identity.node != config.name {
         return Err(differs("cluster.nodeId", &identity.node, &config.name));
+    }
+    if identity.shards != config.shards {
+        // Until a node has accepted a cluster, it stores nothing that depends on the number.
+        if identity.cluster != 0 || accepted(Some(directory)).map_err(StartError::Storage)?.is_some() {
+            return Err(differs("shards", &identity.shards, &config.shards));
+        }
+        identity.shards = config.shards;
+        directory.found(&identity).map_err(StartError::Storage)?;
     }
     Ok(identity)
 }
