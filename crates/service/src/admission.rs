@@ -118,12 +118,12 @@ impl Admission {
             Shortage::Limit(rejection) => return rejected(&rejection, LegacyErrorText::Tasks, None),
             Shortage::Memory if self.node.is_bloated() => ("retry at another node".into(), 1_000),
             Shortage::Memory => {
-                let advice = self.advice(self.node.memory_used().unwrap_or(0), |footprint| footprint.memory);
+                let advice = self.advice(shortage, self.node.memory_used().unwrap_or(0));
                 (advice.unwrap_or("requests in progress and caches use it; retry, or raise the budget".into()), 1_000)
             }
             Shortage::Disk => {
                 let used = self.node.disk_space().map_or(0, |(free, total)| total.saturating_sub(free));
-                let advice = self.advice(used, |footprint| footprint.disk);
+                let advice = self.advice(shortage, used);
                 // Also if live tasks take the most: workers cannot end them while their results are refused.
                 if advice.is_some() {
                     cleanup = " (retry after `codeq task cleanup --older-than 0s`)";
@@ -142,7 +142,8 @@ impl Admission {
     }
 
     /// Names the largest kind of data, and how to free its room. It gives no amounts, because all tenants can read it.
-    fn advice(&self, used: u64, bytes: fn(&Footprint) -> u64) -> Option<String> {
+    fn advice(&self, shortage: Shortage, used: u64) -> Option<String> {
+        let bytes = |of: &Footprint| if shortage == Shortage::Disk { of.disk } else { of.memory };
         let usage = self.usage.lock();
         let all = || usage.iter().flat_map(|shard| &shard.occupants);
         let sum =
@@ -150,6 +151,11 @@ impl Admission {
         let largest = usage.first()?.occupants.iter().map(|(kind, _)| *kind).max_by_key(|kind| sum(*kind))?;
         let total: u64 = all().map(|(_, footprint)| bytes(footprint)).sum();
         let (name, remedy) = match largest {
+            Occupant::LiveTasks if shortage == Shortage::Memory => (
+                "running and waiting tasks",
+                "a long queue takes little memory unless its tasks have ordering or fairness keys; let workers end \
+                 such tasks, or run `codeq queue purge QUEUE`",
+            ),
             Occupant::LiveTasks => {
                 ("running and waiting tasks", "let workers end them, or run `codeq queue purge QUEUE`")
             }

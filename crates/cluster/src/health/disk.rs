@@ -153,12 +153,13 @@ pub(super) fn check_disk<S: StateMachine>(
     *state.health.space.lock() = found;
     let counted = |kind| if kind == AlarmKind::SpaceLow { state.health.unreserved(found) } else { found };
     let text = |kind: AlarmKind, room: Room| {
-        let (free, reserved) = (counted(kind).free >> 20, (found.free - counted(kind).free) >> 20);
-        let wanted = room.of(found.total) >> 20;
-        let free = format!("{free} MiB free in {}, below the limit of {wanted} MiB", directory.display());
+        let (wanted, reserved) = (room.of(found.total) >> 20, state.health.reserved_disk.load(Ordering::Relaxed) >> 20);
+        let free = format!("{} MiB free in {}, below the limit of {wanted} MiB", found.free >> 20, directory.display());
         match kind {
             AlarmKind::SpaceCritical if steps_back(state) => format!("{free}; this member accepts no new log entries"),
-            _ if reserved > 0 => format!("{free}; accepted tasks need another {reserved} MiB to end"),
+            AlarmKind::SpaceLow if reserved > 0 => {
+                format!("{free} plus {reserved} MiB that accepted tasks need to end")
+            }
             _ => free,
         }
     };

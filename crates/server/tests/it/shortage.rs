@@ -185,6 +185,7 @@ async fn a_refusal_names_the_cause_and_a_command() {
         async || text(&client.post("/tasks", task.clone()).await.problem(507, "no_space"), "detail").to_owned();
     let detail = until("live tasks are named", &refusal, |detail| detail.contains("waiting tasks")).await;
     assert!(detail.contains("memory.budget") && detail.contains("`codeq queue purge"), "{detail}");
+    assert!(detail.contains("ordering or fairness keys"), "{detail}");
     client.post(&format!("/tasks/{id}/cancel"), json!({})).await.expect(200);
     let detail = until("ended tasks are named", &refusal, |detail| detail.contains("ended tasks")).await;
     assert!(detail.contains("`codeq task cleanup --older-than 0s`"), "{detail}");
