@@ -186,10 +186,14 @@ def test_an_eta_waits_in_the_server(site: Site) -> None:
     [task] = site.tasks(result)
     assert (task.state, task.run_at, result.state) == ("DELAYED", eta, "PENDING")
     site.call("echo", "x" * REPLY_BYTES_MAX, eta=eta + timedelta(days=1)).delay()
+    for _ in range(2):
+        site.codeq.create(site.queue, "no call", run_at=eta)
     site.call("echo", 1).delay().get(LONGEST)
     [[shown]] = site.celery.control.inspect(timeout=LONGEST, limit=1).scheduled().values()
     assert (shown["eta"], shown["request"]["id"], shown["request"]["args"]) == (eta.isoformat(), result.id, [1])
-    assert "shows only 1 tasks" in (site.folder / "log").read_text()
+    log = (site.folder / "log").read_text()
+    assert "shows only 1 tasks" in log
+    assert log.count("inspect scheduled omits") == 1
 
 
 def test_workflows(site: Site) -> None:

@@ -29,6 +29,7 @@ from kombu.exceptions import OperationalError
 
 from codeq import Codeq, Refused, Unavailable
 from codeq.calls import Answer, Attempt, Missed
+from codeq.celery import packing
 from codeq.celery.backend import CALLBACK_PAUSE, CHORD_LIFETIME_MIN
 from codeq.celery.messages import LABEL_MAX
 from codeq.celery.order import STRATEGIES
@@ -559,3 +560,21 @@ def test_retry_decides_whether_new_and_used_connections_repeat(servers: Run, que
             # As for the next task of a chain, for which Celery has a loop of its own since 5.7.
             getattr(celery.amqp, "_retry_publish", lambda send, name: send(name))(celery.send_task, "a")
     assert Codeq(servers.server.url).queues.get(queue).ready == 3
+
+
+def test_compressed_content_has_a_limit_for_its_sender_and_its_reader(monkeypatch: pytest.MonkeyPatch) -> None:
+    refusal = Refused(Mock(status=413))
+
+    def send(content: Any) -> Any:
+        if isinstance(content, str):
+            raise refusal
+        return content
+
+    monkeypatch.setattr(packing, "UNPACKED_MAX", 100)
+    packed = packing.send_packed(send, "x" * 98)
+    assert packing.unpacked(packed) == "x" * 98
+    monkeypatch.setattr(packing, "UNPACKED_MAX", 99)
+    with pytest.raises(Refused):
+        packing.send_packed(send, "x" * 98)
+    with pytest.raises(ValueError, match="more than 99 bytes"):
+        packing.unpacked(packed)

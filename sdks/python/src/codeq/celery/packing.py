@@ -18,23 +18,30 @@ from ..errors import Refused
 
 T = TypeVar("T")
 
+UNPACKED_MAX = 128 << 20
+"""Size in bytes of the largest content. One MiB could otherwise expand to a GiB in each process that reads it."""
+
 
 def send_packed(send: Callable[[Any], T], content: Any) -> T:
     """Sends `content`, compressed if necessary. If that does not help, raises the refusal that names the original size."""
     try:
         return send(content)
     except Refused as refusal:
-        if refusal.problem.status == 413:
+        if refusal.problem.status == 413 and len(plain := dump(content)) <= UNPACKED_MAX:
             with suppress(Refused):
-                return send({"zlib": base64.b64encode(zlib.compress(dump(content))).decode()})
+                return send({"zlib": base64.b64encode(zlib.compress(plain)).decode()})
         raise
 
 
 def unpacked(content: Any) -> Any:
-    """Returns what `send_packed` was given. Raises `ValueError` if it is damaged."""
+    """Returns what `send_packed` was given. Raises `ValueError` if it is damaged or too large."""
     if not isinstance(content, dict) or "zlib" not in content:
         return content
+    stream = zlib.decompressobj()
     try:
-        return json.loads(zlib.decompress(base64.b64decode(content["zlib"])))
+        plain = stream.decompress(base64.b64decode(content["zlib"]), UNPACKED_MAX + 1)
     except zlib.error as error:
         raise ValueError(f"cannot decompress: {error}") from error
+    if len(plain) > UNPACKED_MAX or not stream.eof:
+        raise ValueError(f"the compressed content is incomplete, or has more than {UNPACKED_MAX} bytes")
+    return json.loads(plain)

@@ -40,6 +40,7 @@ def _scheduled(state: Any, **options: Any) -> list[Any]:
 
 def _delayed(state: Any) -> Iterator[Any]:
     consumer, client = state.consumer.task_consumer, state.consumer.connection.transport.producer
+    level = logging.WARNING
     for queue in consumer.queues:
         # A list can take half of the second for which a client waits.
         if not consumer.channel._waiting(queue.name)[1]:
@@ -52,4 +53,5 @@ def _delayed(state: Any) -> Iterator[Any]:
                 message = Message(raw, channel=consumer.channel, accept=consumer.accept)
                 yield Request(message, app=state.app, hostname=state.hostname)
             except Exception as error:
-                log.warning("inspect scheduled omits task %s, which this worker cannot read: %r", task.id, error)
+                log.log(level, "inspect scheduled omits all tasks that this worker cannot read, such as %s: %r", task.id, error)
+                level = logging.DEBUG
