@@ -20,6 +20,7 @@ mod image;
 mod interop;
 mod judge;
 mod kubernetes;
+mod machine;
 mod nextest;
 mod openapi;
 mod operating_targets;

@@ -67,7 +67,8 @@ pub(super) fn memory(bench: &Bench, earlier: Option<&Path>) -> Result<String> {
     }
     Ok(format!(
         "### Memory\n\n\
-         Resident memory of one node, above that with a single task, and the size of its SQLite file.\n\n\
+         Resident memory of one node, above that with a single task, and the size of its SQLite file. Waiting tasks\n\
+         [leave memory](operate/sizing.md#backlog), unless they have a fairness key.\n\n\
          | tasks | number | after the load | at rest | bytes per task, at rest | bytes per task on disk |\n\
          |---|--:|--:|--:|--:|--:|\n{rows}"
     ))

@@ -8,6 +8,7 @@ mod batches;
 mod crawl;
 mod dashboards;
 mod failover;
+mod libraries;
 mod lists;
 mod load;
 mod memory;
@@ -21,17 +22,17 @@ mod sections;
 mod setup;
 mod shards;
 mod slow_disks;
+mod threads;
 mod three;
 
 use std::path::PathBuf;
-use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::bench::setup::Bench;
+use crate::bench::setup::{Bench, note};
+use crate::machine::machine;
 use crate::programs::{Folder, Program};
-use crate::repository::output;
 
 #[derive(Args)]
 pub(crate) struct BenchArgs {
@@ -58,6 +59,12 @@ enum Section {
     Peers,
     /// Measure only the three ratios of that comparison.
     Ratios,
+    /// Compare each SDK with the libraries of its language. Installs the languages if they are missing.
+    Sdks,
+    /// Compare Celery on codeq with Celery on Redis.
+    Celery,
+    /// Measure the processor time of a task, and the part of the shard's thread.
+    Processor,
     /// Measure how long writes pause when the leader is killed or stopped.
     Failover,
     /// Measure three nodes of which the leader has a slow disk, and three with slow disks.
@@ -105,9 +112,10 @@ enum Section {
 }
 
 /// The sections of `docs/benchmarks.md`.
-const PAGE: [Section; 11] = [
+const PAGE: [Section; 14] = [
     Section::Peers,
     Section::Three,
+    Section::Processor,
     Section::Shards,
     Section::Failover,
     Section::SlowDisks,
@@ -117,9 +125,11 @@ const PAGE: [Section; 11] = [
     Section::OtherQueue,
     Section::Batches,
     Section::Crawl,
+    Section::Sdks,
+    Section::Celery,
 ];
 
-/// Runs the selected sections.
+/// Runs the selected sections. One that fails does not stop the others.
 ///
 /// # Errors
 /// Fails if a binary does not build or start, or if a run loses a task.
@@ -130,64 +140,53 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
         println!("\nThis was a quick run (`--quick`). Its figures are not meaningful.");
     }
     let chosen = if args.only.is_empty() { &PAGE[..] } else { &args.only };
+    let mut failed = Vec::new();
     for section in chosen {
         let bench = Bench { codeq: codeq.clone(), folder: Folder::new("bench")?, quick: args.quick };
-        let table = match section {
-            Section::Peers => peers::peers(&bench)?,
-            Section::Ratios => peers::ratios(&bench)?,
-            Section::Failover => failover::failover(&bench)?,
-            Section::SlowDisks => slow_disks::slow_disks(&bench)?,
-            Section::Memory => memory::memory(&bench, args.earlier.as_deref())?,
-            Section::Waiting => peers::waiting(&bench, args.sizes.tasks.unwrap_or(10 * bench.many()))?,
-            Section::Drain => paging::drain(&bench, &args.sizes)?,
-            Section::OtherQueue => paging::other_queue(&bench, &args.sizes)?,
-            Section::Batches => batches::batches(&bench)?,
-            Section::Crawl => crawl::crawl(&bench)?,
-            Section::Ratio => pairs::bare(&bench)?,
-            Section::Sdk => pairs::sdk(&bench)?,
-            Section::Earlier => match &args.earlier {
-                Some(path) => format!("{}\n{}", pairs::earlier(&bench, path)?, three::against_earlier(&bench, path)?),
-                None => String::new(),
-            },
-            Section::Limits => pairs::limits(&bench)?,
-            Section::Table => sections::table(&bench)?,
-            Section::Backlog => sections::backlog(&bench)?,
-            Section::Restart => sections::restart(&bench)?,
-            Section::LongPoll => sections::long_poll(&bench)?,
-            Section::Lists => lists::lists(&bench)?,
-            Section::Redrive => redrive::redrive(&bench)?,
-            Section::Dashboards => dashboards::dashboards(&bench)?,
-            Section::Three => three::against_one(&bench)?,
-            Section::FollowerReads => three::follower_reads(&bench)?,
-            Section::Shards => shards::shards(&bench)?,
-        };
-        println!("\n{}", table.trim_end());
+        match measure(*section, &bench, args) {
+            Ok(table) => println!("\n{}", table.trim_end()),
+            Err(error) => {
+                note(&format!("{section:?} has failed: {error:#}"));
+                failed.push(section);
+            }
+        }
     }
+    ensure!(failed.is_empty(), "these sections have failed: {failed:?}");
     Ok(())
 }
 
-/// Describes the machine, the date and the commit.
-///
-/// # Errors
-/// Fails if git or rustc cannot be run.
-pub(crate) fn machine() -> Result<String> {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let cpu_info = read("/proc/cpuinfo");
-    let cpu = cpu_info.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-    let cores = std::thread::available_parallelism().map_or(0, usize::from);
-    let memory = read("/proc/meminfo");
-    let memory =
-        memory.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix("kB")?.trim().parse().ok());
-    let gibibytes = memory.map_or(0, |kilobytes: u64| kilobytes >> 20);
-    let kernel = read("/proc/sys/kernel/osrelease");
-    let commit = output(Command::new("git").args(["describe", "--always", "--dirty"]))?;
-    let rustc = output(Command::new("rustc").arg("--version"))?;
-    let day = time::OffsetDateTime::now_utc().date();
-    Ok(format!(
-        "{day}, commit {}, {}. {cores} cores ({}), {gibibytes} GiB, Linux {}.",
-        commit.trim(),
-        rustc.trim(),
-        cpu.map_or("unknown", |(_, model)| model),
-        kernel.trim(),
-    ))
+/// Runs a section and returns its text.
+fn measure(section: Section, bench: &Bench, args: &BenchArgs) -> Result<String> {
+    match section {
+        Section::Peers => peers::peers(bench),
+        Section::Ratios => peers::ratios(bench),
+        Section::Processor => threads::processor(bench),
+        Section::Sdks => libraries::sdks(bench),
+        Section::Celery => libraries::celery(bench),
+        Section::Failover => failover::failover(bench),
+        Section::SlowDisks => slow_disks::slow_disks(bench),
+        Section::Memory => memory::memory(bench, args.earlier.as_deref()),
+        Section::Waiting => peers::waiting(bench, args.sizes.tasks.unwrap_or(10 * bench.many())),
+        Section::Drain => paging::drain(bench, &args.sizes),
+        Section::OtherQueue => paging::other_queue(bench, &args.sizes),
+        Section::Batches => batches::batches(bench),
+        Section::Crawl => crawl::crawl(bench),
+        Section::Ratio => pairs::bare(bench),
+        Section::Sdk => pairs::sdk(bench),
+        Section::Earlier => match &args.earlier {
+            Some(path) => Ok(format!("{}\n{}", pairs::earlier(bench, path)?, three::against_earlier(bench, path)?)),
+            None => Ok(String::new()),
+        },
+        Section::Limits => pairs::limits(bench),
+        Section::Table => sections::table(bench),
+        Section::Backlog => sections::backlog(bench),
+        Section::Restart => sections::restart(bench),
+        Section::LongPoll => sections::long_poll(bench),
+        Section::Lists => lists::lists(bench),
+        Section::Redrive => redrive::redrive(bench),
+        Section::Dashboards => dashboards::dashboards(bench),
+        Section::Three => three::against_one(bench),
+        Section::FollowerReads => three::follower_reads(bench),
+        Section::Shards => shards::shards(bench),
+    }
 }

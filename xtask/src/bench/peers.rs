@@ -14,10 +14,12 @@ use crate::bench::setup::{Bench, note};
 use crate::programs::install;
 use crate::repository::output;
 
+pub(super) const REDIS: (&str, &str) = ("redis-server --version", "redis-server");
+
 /// The programs that the comparison starts, as a test and Debian's packages. NATS is built with the load generator.
 const NEEDS: &[(&str, &str)] = &[
     ("go version", "golang-go"),
-    ("redis-server --version", "redis-server"),
+    REDIS,
     ("command -v beanstalkd", "beanstalkd"),
     ("test -x /usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
 ];

@@ -1,8 +1,6 @@
 //! Gives each thread of a server the same small processor quota, so that few cores stand in for many slow ones.
 
-use std::collections::BTreeMap;
 use std::fs::{read_dir, read_to_string};
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -16,15 +14,8 @@ pub(super) const PERIOD: Duration = Duration::from_millis(20);
 /// A server whose threads have quotas. The fields are dropped in the order that the kernel requires.
 pub(super) struct Limited {
     pub(super) server: Server,
-    threads: Vec<Thread>,
+    threads: Vec<ControlGroup>,
     _group: ControlGroup,
-}
-
-struct Thread {
-    /// Its folder in `/proc`.
-    folder: PathBuf,
-    group: ControlGroup,
-    seconds_before: f64,
 }
 
 impl Limited {
@@ -35,8 +26,7 @@ impl Limited {
         all.write("cgroup.procs", process)?;
         let mut threads = Vec::new();
         for entry in read_dir(format!("/proc/{process}/task"))? {
-            let entry = entry?;
-            let id = entry.file_name().to_string_lossy().into_owned();
+            let id = entry?.file_name().to_string_lossy().into_owned();
             let group = all.child(&id)?;
             if all.is_version_1 {
                 group.write("cpu.cfs_period_us", period)?;
@@ -48,8 +38,7 @@ impl Limited {
                 group.write("cpu.max", format!("{quota} {period}"))?;
                 group.write("cgroup.threads", id)?;
             }
-            let thread = Thread { folder: entry.path(), group, seconds_before: 0.0 };
-            threads.push(Thread { seconds_before: thread.seconds()?, ..thread });
+            threads.push(group);
         }
         Ok(Limited { server, threads, _group: all })
     }
@@ -58,29 +47,10 @@ impl Limited {
     pub(super) fn throttled(&self) -> Result<Duration> {
         let mut most = 0;
         for thread in &self.threads {
-            let stat = read_to_string(thread.group.file("cpu.stat"))?;
+            let stat = read_to_string(thread.file("cpu.stat"))?;
             let periods = stat.lines().find_map(|line| line.strip_prefix("nr_throttled ")?.parse::<u32>().ok());
             most = most.max(periods.context("cpu.stat lacks nr_throttled")?);
         }
         Ok(PERIOD * most)
-    }
-
-    /// Returns the processor time under the quotas, by the name of the threads. It omits threads that have ended.
-    pub(super) fn seconds(&self) -> BTreeMap<String, f64> {
-        let mut all = BTreeMap::new();
-        for thread in &self.threads {
-            if let (Ok(name), Ok(seconds)) = (read_to_string(thread.folder.join("comm")), thread.seconds()) {
-                *all.entry(name.trim_end().to_owned()).or_default() += seconds;
-            }
-        }
-        all
-    }
-}
-
-impl Thread {
-    fn seconds(&self) -> Result<f64> {
-        let stat = read_to_string(self.folder.join("schedstat"))?;
-        let nanos: f64 = stat.split(' ').next().unwrap_or_default().parse()?;
-        Ok(nanos / 1e9 - self.seconds_before)
     }
 }

@@ -10,6 +10,7 @@ use crate::bench::load::{Load, median, thousands};
 use crate::bench::quotas::{Limited, PERIOD, QUOTA};
 use crate::bench::sections::CYCLES;
 use crate::bench::setup::{Bench, note};
+use crate::bench::threads::ThreadTimes;
 
 const ROUNDS: usize = 5;
 
@@ -99,9 +100,10 @@ fn measure(bench: &Bench, case: &Case, shards: u32) -> Result<(f64, Option<BTree
     }
     let options = [&shards, &spreads, "--http-threads", CORES, "--shard-threads", CORES];
     let limited = Limited::new(bench.start("shards", &options)?)?;
+    let times = ThreadTimes::begin(&limited.server);
     let rate = rate(&limited.server.url())?;
     ensure!(bench.quick || limited.throttled()? > duration / 2, "no quota has limited the rate; use an idle machine");
-    Ok((rate, Some(limited.seconds())))
+    Ok((rate, Some(times.seconds())))
 }
 
 impl Shares {

@@ -18,7 +18,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use serde_json::Value;
 
-use crate::bench::machine;
+use crate::machine::machine;
 use crate::programs::{self, Folder, HAPROXY, NGINX, Program, install};
 use crate::repository::{output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
