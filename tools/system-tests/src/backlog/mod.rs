@@ -118,6 +118,8 @@ fn grow(nodes: &mut Nodes, queue: &Queue, tasks: u64, options: &BacklogOptions) 
         }
         filled => filled,
     })?;
+    // The fill needs only a majority, so a follower can be a whole snapshot behind.
+    let peak_mib = peak_mib.max(nodes.wait_until_whole()?);
     let tasks = queue.created();
     wait_until_paged(&nodes.addrs(), tasks.saturating_sub(RESIDENT_TASKS_MAX))?;
     // This start replays a log of any length, so the ratios use the later ones.

@@ -202,7 +202,7 @@ impl Nodes {
     }
 
     /// Waits until all nodes are ready and have caught up. Returns the peak of a node's memory, in MiB.
-    fn wait_until_whole(&mut self) -> Result<f64> {
+    pub(super) fn wait_until_whole(&mut self) -> Result<f64> {
         let (count, mut peak) = (self.caps.len(), 0.0_f64);
         eventually(self.patience, || {
             match self.memory_mib() {
