@@ -195,7 +195,7 @@ def endpoints(run: Run) -> None:
     expect_equal(subject.result(task).get("result"), {"found": True}, "result")
     lonely = run.subject(dead[0])
     reply = lonely.reply(lonely.send("create", queue=run.queue, payload={}, timeoutMs=1_000))
-    expect_equal((reply.get("code"), reply.get("definite")), ("unavailable", True), "reply without a server")
+    expect_equal((reply.get("code"), reply.get("definite")), ("unavailable", True), f"reply without a server, {reply}")
 
 
 @scenario

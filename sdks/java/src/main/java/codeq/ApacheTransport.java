@@ -13,7 +13,6 @@ import java.nio.charset.StandardCharsets;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
-import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLHandshakeException;
 import org.apache.hc.client5.http.classic.HttpClient;
 import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
@@ -44,9 +43,8 @@ final class ApacheTransport implements Transport {
     private final Connections connections;
     private final HttpClient http;
 
-    /** {@code tls} may be null if no endpoint uses TLS. */
-    ApacheTransport(SSLContext tls) {
-        connections = new Connections(tls);
+    ApacheTransport(Connections connections) {
+        this.connections = connections;
         http = HttpClients.custom().setConnectionManager(connections).setRequestExecutor(new Sender())
                 .setRoutePlanner(new SystemDefaultRoutePlanner(ProxySelector.getDefault()))
                 .disableAutomaticRetries().disableRedirectHandling().disableContentCompression()
@@ -76,16 +74,21 @@ final class ApacheTransport implements Transport {
             var answer = open(message, context);
             if (receive == null || answer.getCode() >= 300) {
                 return read(answer, request.isBinary());
+            } else if (!isLate.complete(false)) {
+                throw new SocketTimeoutException();
             }
-            isLate.complete(false);
             var lines = new BufferedReader(new InputStreamReader(content(answer), StandardCharsets.UTF_8));
             for (var line = lines.readLine(); line != null; line = lines.readLine()) {
                 receive.accept(line);
             }
             return new Response(answer.getCode(), "", false);
-        } catch (IOException | IllegalStateException failure) {
-            // The pool throws the second one if the request is cancelled between two steps.
-            if (Thread.interrupted()) {
+        } catch (IOException | RuntimeException failure) {
+            // The timer takes the connection away between any two steps of the library, which then fails in any way.
+            // The pool reports an interruption as an illegal state.
+            boolean isCancelled = isLate.getNow(false) || failure instanceof IllegalStateException;
+            if (failure instanceof RuntimeException unrelated && !isCancelled) {
+                throw unrelated;
+            } else if (Thread.interrupted()) {
                 throw new InterruptedException();
             }
             boolean isTimeout = isLate.getNow(false) || failure instanceof SocketTimeoutException;

@@ -177,7 +177,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
             } else if (http != null && tls != null) {
                 throw CodeqException.invalid("the options http and tls exclude each other");
             }
-            var transport = http != null ? new HttpTransport(http) : new ApacheTransport(tlsFor(urls));
+            var transport = http != null ? new HttpTransport(http) : new ApacheTransport(new Connections(tlsFor(urls)));
             return new Codeq(client(transport, Cluster.shared(urls)), options(), null, ConcurrentHashMap.newKeySet());
         }
 

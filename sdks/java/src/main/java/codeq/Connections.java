@@ -1,12 +1,16 @@
 package codeq;
 
 import java.io.IOException;
+import java.net.Socket;
 import java.nio.channels.SocketChannel;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import javax.net.ssl.SSLContext;
 import org.apache.hc.client5.http.ConnectTimeoutException;
+import org.apache.hc.client5.http.DnsResolver;
+import org.apache.hc.client5.http.SystemDefaultDnsResolver;
 import org.apache.hc.client5.http.config.TlsConfig;
+import org.apache.hc.client5.http.impl.ConnectionShutdownException;
 import org.apache.hc.client5.http.impl.io.DefaultHttpClientConnectionOperator;
 import org.apache.hc.client5.http.impl.io.ManagedHttpClientConnectionFactory;
 import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManager;
@@ -32,6 +36,8 @@ final class Connections extends PoolingHttpClientConnectionManager {
     private static final long IDLE_SECONDS = 30;
     private static final Http1Config LIMITS =
             Http1Config.custom().setMaxLineLength(64 << 10).setMaxHeaderCount(1000).build();
+    /** The last socket that {@link #connect} has opened on this thread. The factory of sockets gets no context. */
+    private static final ThreadLocal<Socket> CONNECTING = new ThreadLocal<>();
 
     /** Closes the idle connections when it completes, so a client that is never closed leaves none behind. */
     private CompletableFuture<Void> sweep = CompletableFuture.completedFuture(null);
@@ -39,7 +45,11 @@ final class Connections extends PoolingHttpClientConnectionManager {
 
     /** {@code tls} may be null if no endpoint uses TLS. */
     Connections(SSLContext tls) {
-        super(operator(tls), PoolConcurrencyPolicy.STRICT, PoolReusePolicy.LIFO, null,
+        this(tls, SystemDefaultDnsResolver.INSTANCE);
+    }
+
+    Connections(SSLContext tls, DnsResolver names) {
+        super(operator(tls, names), PoolConcurrencyPolicy.STRICT, PoolReusePolicy.LIFO, null,
                 ManagedHttpClientConnectionFactory.builder().http1Config(LIMITS).build());
         // The extension of a lease must not wait for the connection of another call.
         setMaxTotal(Integer.MAX_VALUE);
@@ -47,11 +57,17 @@ final class Connections extends PoolingHttpClientConnectionManager {
         setDefaultTlsConfig(TlsConfig.custom().setHandshakeTimeout(HANDSHAKE).build());
     }
 
-    private static DefaultHttpClientConnectionOperator operator(SSLContext tls) {
+    private static DefaultHttpClientConnectionOperator operator(SSLContext tls, DnsResolver names) {
         var secure = tls == null ? null : new DefaultClientTlsStrategy(tls, HostnameVerificationPolicy.BUILTIN, null);
-        // Only the socket of a channel reacts to the interruption of its thread.
         return new DefaultHttpClientConnectionOperator(
-                socks -> SocketChannel.open().socket(), null, null, scheme -> scheme.equals("https") ? secure : null);
+                socks -> openSocket(), null, names, scheme -> scheme.equals("https") ? secure : null);
+    }
+
+    private static Socket openSocket() throws IOException {
+        // Only the socket of a channel reacts to the interruption of its thread.
+        var socket = SocketChannel.open().socket();
+        CONNECTING.set(socket);
+        return socket;
     }
 
     @Override
@@ -62,6 +78,21 @@ final class Connections extends PoolingHttpClientConnectionManager {
         } catch (ConnectTimeoutException slow) {
             endpoint.close(CloseMode.IMMEDIATE);
             super.connect(endpoint, LONG_CONNECT, context);
+        } finally {
+            var socket = CONNECTING.get();
+            CONNECTING.remove();
+            // The library connects even if the request was cancelled meanwhile, and never closes that socket.
+            if (socket != null && !isConnected(endpoint)) {
+                socket.close();
+            }
+        }
+    }
+
+    private static boolean isConnected(ConnectionEndpoint endpoint) {
+        try {
+            return endpoint.isConnected();
+        } catch (ConnectionShutdownException released) {
+            return false;
         }
     }
 

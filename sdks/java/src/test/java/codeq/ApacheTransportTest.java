@@ -34,7 +34,7 @@ class ApacheTransportTest {
     void listen() throws IOException {
         server = new ServerSocket(0, 0, InetAddress.getLoopbackAddress());
         endpoint = "http://127.0.0.1:" + server.getLocalPort() + "/prefix";
-        transport = new ApacheTransport(null);
+        transport = new ApacheTransport(new Connections(null));
     }
 
     @AfterEach
@@ -104,6 +104,12 @@ class ApacheTransportTest {
             assertEquals(InterruptedException.class, failureOf(interrupted).getClass());
         }
         assertEquals(Transport.LATE, failureOf(post(Duration.ofSeconds(2))).getMessage());
+    }
+
+    @Test
+    void reportsAnInterruptionBeforeItHasAConnection() {
+        Thread.currentThread().interrupt();
+        assertThrows(InterruptedException.class, () -> transport.send(request(endpoint, "/tasks", "{}", LONG)));
     }
 
     @Test
