@@ -236,7 +236,8 @@ pub(super) const SDKS: &[Sdk] = &[
                 git init --quiet codeq; git -C codeq add .
                 git -C codeq -c user.name=test -c user.email=test@example.com commit --quiet --message test
                 git -C codeq tag v0.0.1
-                export GOPRIVATE=git.example.org GOMODCACHE=$PWD/cache GOFLAGS=-modcacherw GIT_ALLOW_PROTOCOL=file:https
+                export GOPRIVATE=git.example.org GOMODCACHE=$PWD/cache GIT_ALLOW_PROTOCOL=file:https
+                export GOFLAGS="${GOFLAGS:-} -modcacherw"
                 export GIT_CONFIG_{COUNT=1,KEY_0="url.file://$PWD/.insteadOf",VALUE_0=https://git.example.org/}
                 go mod init user; go mod edit -require $module@v0.0.1; go mod download $module
                 go build $module $module/codeqtest; test -f cache/$module@v0.0.1/LICENSE"#,
