@@ -50,7 +50,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [seeds, planted, fuzz, audit, timed, newest, load, faults, workflows, full, backlog, upgrade, soak, sdks, dashboard, counterparts, packages, bench]
+        job: [seeds, planted, fuzz, cross, audit, timed, newest, load, faults, workflows, full, backlog, upgrade, soak, sdks, dashboard, counterparts, packages, bench]
     steps:
       - uses: actions/checkout@v5
         with:

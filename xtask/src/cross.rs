@@ -3,16 +3,17 @@
 //!
 //! Zig compiles the C code and links. Linking for macOS needs Apple's SDK, so that program is only checked.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use clap::Args;
 use harness::{Process, Server};
 
 use crate::docker::printed;
 use crate::programs::{Folder, PYTHON, install, target};
 use crate::repository::{as_its_user, root};
-use crate::tools::{CROSS_RUST, ZIGBUILD};
+use crate::tools::{CROSS_RUST, Tool, ZIGBUILD};
 
 const MACOS: &str = "aarch64-apple-darwin";
 const ARM64: &str = "aarch64-unknown-linux-gnu";
@@ -21,34 +22,51 @@ const ARM64: &str = "aarch64-unknown-linux-gnu";
 const EMULATOR: [(&str, &str); 2] =
     [("qemu-aarch64 --version", "qemu-user"), ("test -e /usr/aarch64-linux-gnu/lib/libc.so.6", "libc6-arm64-cross")];
 
+#[derive(Args)]
+pub(crate) struct CrossArgs {
+    /// Only lint the crate `system`, which has the code that differs between systems.
+    #[arg(long)]
+    quick: bool,
+}
+
 /// Checks both systems.
 ///
 /// # Errors
 /// Fails if a tool cannot be installed, the program does not compile, or the task does not complete.
-pub(crate) fn run() -> Result<()> {
+pub(crate) fn run(args: &CrossArgs) -> Result<()> {
+    for system in [MACOS, ARM64] {
+        compile(&CROSS_RUST, "clippy", system, &["--package", "system", "--", "--deny", "warnings"])?;
+    }
+    if args.quick {
+        return Ok(());
+    }
     install(&[PYTHON, EMULATOR[0], EMULATOR[1]])?;
-    let tools = [CROSS_RUST.path()?, ZIGBUILD.path()?];
-    let folders = tools.iter().filter_map(|program| program.parent()).map(Path::to_owned);
+    // The C code of the allocator includes a header of Apple's SDK. This setting skips its build script.
+    let without_allocator = format!("target.{MACOS}.mimalloc.rustc-link-lib=[]");
+    compile(&ZIGBUILD, "check", MACOS, &["--package", "codeq", "--config", &without_allocator])?;
+    compile(&ZIGBUILD, "zigbuild", ARM64, &["--package", "codeq"])?;
+    first_task(&built().join(ARM64).join("debug/codeq"))
+}
+
+/// The build folder. Another compiler builds here, so nothing can be shared with the other builds.
+fn built() -> PathBuf {
+    target().join("cross")
+}
+
+/// Runs a subcommand of cargo or of cargo-zigbuild for another system.
+fn compile(tool: &Tool, subcommand: &str, system: &str, arguments: &[&str]) -> Result<()> {
+    let programs = [CROSS_RUST.path()?, tool.path()?];
+    let folders = programs.iter().filter_map(|program| program.parent()).map(Path::to_owned);
     let inherited = std::env::var_os("PATH").unwrap_or_default();
     let path = std::env::join_paths(folders.chain(std::env::split_paths(&inherited)))?;
-    // Another compiler builds here, so nothing can be shared with the other builds.
-    let built = target().join("cross");
-    let zigbuild = |command: &str, system: &str, arguments: &[&str]| {
-        println!("{command} for {system}");
-        let mut zigbuild = as_its_user(Command::new(&tools[1]));
-        zigbuild.args([command, "--quiet", "--locked", "--target", system]).args(arguments).current_dir(root());
-        zigbuild.env("PATH", &path).env("CARGO_TARGET_DIR", &built).env("CARGO_INCREMENTAL", "0");
-        // The linker of this machine links build scripts.
-        let host = format!("CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", std::env::consts::ARCH.to_uppercase());
-        ensure!(zigbuild.env(host, "cc").status()?.success(), "`{command}` for {system} failed");
-        Ok(())
-    };
-    zigbuild("clippy", MACOS, &["--package", "system", "--", "--deny", "warnings"])?;
-    // The C code of the allocator includes a header of that SDK. This setting skips its build script.
-    let without_allocator = format!("target.{MACOS}.mimalloc.rustc-link-lib=[]");
-    zigbuild("check", MACOS, &["--package", "codeq", "--config", &without_allocator])?;
-    zigbuild("zigbuild", ARM64, &["--package", "codeq"])?;
-    first_task(&built.join(ARM64).join("debug/codeq"))
+    println!("{subcommand} for {system}");
+    let mut command = as_its_user(Command::new(&programs[1]));
+    command.args([subcommand, "--quiet", "--locked", "--target", system]).args(arguments).current_dir(root());
+    command.env("PATH", path).env("CARGO_TARGET_DIR", built()).env("CARGO_INCREMENTAL", "0");
+    // The linker of this machine links build scripts.
+    let host = format!("CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", std::env::consts::ARCH.to_uppercase());
+    ensure!(command.env(host, "cc").status()?.success(), "`{subcommand}` for {system} failed");
+    Ok(())
 }
 
 /// Follows the README: creates a task, lets a program process it, and reads the result.

@@ -70,7 +70,7 @@ enum Command {
     /// Run a tool at its pinned version, and install it into the build folder if it is missing.
     Tool(tools::ToolArgs),
     /// Compile the program for macOS and for Linux on arm64, and run a task on arm64 in an emulator.
-    Cross,
+    Cross(cross::CrossArgs),
     /// Run the quick tests of each SDK that differs from the branch main.
     ChangedSdks,
     /// Run real nodes under load and inject faults: killed and paused nodes, network partitions, full and lost disks.
@@ -138,7 +138,7 @@ fn main() -> ExitCode {
         Command::Reference => ci::shell(ci::REFERENCE),
         Command::Tidy => tidy::run(),
         Command::Tool(args) => tools::run(&args),
-        Command::Cross => cross::run(),
+        Command::Cross(args) => cross::run(&args),
         Command::ChangedSdks => changed_sdks::run(),
         Command::Faults(args) => faults::run(&args),
         Command::Full(args) => full::run(&args),

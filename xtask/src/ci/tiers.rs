@@ -40,7 +40,8 @@ pub(super) const CHECK: Tier = Tier {
     stages: &[STYLE, TESTS, Stage::Gate(&[RECORDED_SEEDS, ("check", "cargo xtask changed-sdks")])],
 };
 
-/// For each change.
+/// For each change. It keeps two cores busy throughout, so a step costs its processor time in any lane. A check that
+/// compiles a large tree of dependencies for itself belongs to the nightly tier.
 pub(super) const CI: Tier = Tier {
     name: "ci",
     stages: &[
@@ -77,7 +78,6 @@ const CLUSTERS: &[Step] = &[
 const CLIENTS: &[Step] = &[
     ("sdks", "cargo xtask sdks"),
     ("upgrade", "cargo xtask upgrade --latest"),
-    ("upgrade", "cargo xtask semver"),
     ("workflows", "cargo xtask workflows --seeds 6"),
     ("openapi", "cargo xtask openapi"),
     ("packages", "go -C deploy/monitoring/test test -count=1 ."),
@@ -87,7 +87,7 @@ const CLIENTS: &[Step] = &[
 
 /// These only compute, and get the time that the other lanes leave.
 const COMPILERS: &[Step] = &[
-    ("cross", "nice -n 19 cargo xtask cross"),
+    ("cross", "nice -n 19 cargo xtask cross --quick"),
     (
         "simulator",
         "CODEQ_SCENARIOS=.txt CODEQ_MODEL_CASES=400 nice -n 19 cargo test --profile checked --workspace \
@@ -95,10 +95,6 @@ const COMPILERS: &[Step] = &[
     ),
     ("simulator", "nice -n 19 cargo xtask determinism"),
     ("simulator", "nice -n 19 cargo xtask sim --seed 1000 --seeds 200 --go-on --covered"),
-    (
-        "simulator",
-        "nice -n 19 cargo xtask planted votes-are-not-synced dead-workers-use-up-limits --seeds 100 --unoptimised",
-    ),
 ];
 
 /// Daily, and before a release, on a machine that does nothing else. `$SEED` is new in each run, and
@@ -115,6 +111,7 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("seeds", "CODEQ_MODEL_SEED=$SEED CODEQ_FUZZ_SEED=$SEED cargo test --workspace --no-fail-fast"),
             ("planted", "cargo xtask planted"),
             ("fuzz", "cargo xtask fuzz"),
+            ("cross", "cargo xtask cross"),
             ("audit", "cargo xtask tool cargo-deny --locked check advisories"),
             ("timed", "CODEQ_TEST_TIMED=1 cargo test --workspace --no-fail-fast -- --test-threads 1"),
             (
@@ -132,6 +129,7 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("full", "cargo xtask full"),
             ("backlog", "CODEQ_TEST_TIMED=1 cargo xtask backlog"),
             ("upgrade", "CODEQ_TEST_TIMED=1 cargo xtask upgrade"),
+            ("upgrade", "cargo xtask semver"),
             ("soak", "CODEQ_TEST_TIMED=1 cargo xtask soak"),
             ("sdks", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases"),
             ("sdks", "cargo xtask sdks --renewal"),
