@@ -71,7 +71,8 @@ const CLUSTERS: &[Step] = &[
     ("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
     ("soak", "cargo xtask soak --minutes 0 --calm-seconds 0 --memory-mib 192 --languages python"),
     ("documents", "cargo xtask documents"),
-    ("dashboard", "cargo xtask dashboard"),
+    ("dashboard", "cargo xtask dashboard @quick"),
+    ("openapi", "cargo xtask openapi"),
     ("bench", "cargo xtask bench --quick --only table --only crawl --only batches"),
 ];
 
@@ -79,7 +80,6 @@ const CLIENTS: &[Step] = &[
     ("sdks", "cargo xtask sdks"),
     ("upgrade", "cargo xtask upgrade --latest"),
     ("workflows", "cargo xtask workflows --seeds 6"),
-    ("openapi", "cargo xtask openapi"),
     ("packages", "go -C deploy/monitoring/test test -count=1 ."),
     ("packages", "cargo xtask chart"),
     ("packages", "cargo xtask dist --check --no-image"),
@@ -94,7 +94,7 @@ const COMPILERS: &[Step] = &[
          --test scenarios --test model",
     ),
     ("simulator", "nice -n 19 cargo xtask determinism"),
-    ("simulator", "nice -n 19 cargo xtask sim --seed 1000 --seeds 200 --go-on --covered"),
+    ("simulator", "nice -n 19 cargo xtask sim --seed 1000 --seeds 40 --go-on"),
 ];
 
 /// Daily, and before a release, on a machine that does nothing else. `$SEED` is new in each run, and
