@@ -252,7 +252,7 @@ async fn talk<S: StateMachine>(
                 Kind::Answer => take_answers(state, link, &body)?,
                 Kind::Received => {
                     let (shard, receipt) = Receipt::decode(&body)?;
-                    link.on_receipt(shard, receipt);
+                    link.transfers.on_receipt(shard, receipt);
                 }
                 Kind::Pong => {
                     has_answered.store(true, Ordering::Relaxed);

@@ -12,10 +12,8 @@ use base::machine::StateMachine;
 use base::{Millis, Mono, ShardId};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use replica::transfer::Receipt;
 use replica::whereabouts::Whereabouts;
 use replica::{Member, Message, Operations, Unavailable};
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
@@ -25,7 +23,7 @@ use crate::membership::versions::Version;
 use crate::peer::outgoing::{Outbox, SocketWriter};
 use crate::peer::requests::{PendingRequests, RequestKind};
 use crate::peer::stream::Sink;
-use crate::peer::transfer::Receipts;
+use crate::peer::transfer::{Receipts, Transfers};
 use crate::requests::replies::ReplyTo;
 use crate::status::Contact;
 
@@ -60,8 +58,7 @@ pub(crate) struct Link<S: StateMachine> {
     /// The socket; `None` without a connection.
     writing: Mutex<Option<SocketWriter>>,
     pending: Mutex<BTreeMap<u64, PendingForward<S>>>,
-    /// Where receipts of running snapshot transfers go, by shard.
-    transfers: Mutex<BTreeMap<ShardId, UnboundedSender<Receipt>>>,
+    pub(crate) transfers: Transfers,
     /// Requests to the member that wait for answers.
     waiting: Mutex<PendingRequests>,
     pub(crate) wake: Notify,
@@ -101,7 +98,7 @@ impl<S: StateMachine> Link<S> {
             outbox: Mutex::default(),
             writing: Mutex::new(None),
             pending: Mutex::new(BTreeMap::new()),
-            transfers: Mutex::new(BTreeMap::new()),
+            transfers: Transfers::default(),
             waiting: Mutex::default(),
             wake: Notify::new(),
             called: Notify::new(),
@@ -364,31 +361,9 @@ impl<S: StateMachine> Link<S> {
             .collect()
     }
 
-    fn transfers(&self) -> MutexGuard<'_, BTreeMap<ShardId, UnboundedSender<Receipt>>> {
-        self.transfers.lock()
-    }
-
     /// Starts the transfer of a shard's snapshot. `None`: one is running already, or the member cannot be reached.
     pub(crate) fn begin_transfer(&self, shard: ShardId) -> Option<Receipts> {
-        let mut transfers = self.transfers();
-        if !self.is_up() || transfers.contains_key(&shard) {
-            return None;
-        }
-        let (sender, receipts) = unbounded_channel();
-        transfers.insert(shard, sender);
-        Some(receipts)
-    }
-
-    pub(crate) fn end_transfer(&self, shard: ShardId) {
-        self.transfers().remove(&shard);
-    }
-
-    /// Passes a receipt to the transfer of the snapshot.
-    pub(crate) fn on_receipt(&self, shard: ShardId, receipt: Receipt) {
-        if let Some(transfer) = self.transfers().get(&shard) {
-            // An error means that the transfer has ended.
-            let _ = transfer.send(receipt);
-        }
+        self.transfers.begin(shard).filter(|_| self.is_up())
     }
 
     /// Queues a health report, if the member can be reached.
@@ -451,8 +426,7 @@ impl<S: StateMachine> Link<S> {
         let waiting = std::mem::take(&mut *pending);
         drop(pending);
         *self.outbox() = Outbox::default();
-        // This ends the running snapshot transfers.
-        self.transfers().clear();
+        self.transfers.abort_all();
         self.waiting().clear();
         let why = |sent: bool| if sent { Unavailable::Unknown } else { Unavailable::NoLeader };
         waiting.into_values().map(|pending| (pending.client, why(pending.sent))).collect()

@@ -55,7 +55,11 @@ pub(crate) fn begin<S: StateMachine>(state: &Arc<State<S>>, shard: ShardId, firs
         // Consensus sends the member nothing else until it receives the outcome.
         return state.inbox.control(Event::SnapshotSent { shard, to: message.to(), arrived: false });
     };
-    runtime.spawn(send(state.clone(), link, shard, first, message));
+    // Consensus can ask again during a transfer, after an election or an acknowledgement that overtook the last
+    // receipt. The outcome of that transfer answers both requests.
+    if !link.transfers.is_running(shard) {
+        runtime.spawn(send(state.clone(), link, shard, first, message));
+    }
 }
 
 /// Sends a shard's checkpoint to a member and reports the outcome to consensus.
@@ -86,7 +90,6 @@ async fn send<S: StateMachine>(
             false
         }
     };
-    link.end_transfer(shard);
     if arrived {
         state.peers.outgoing_snapshots.release(to);
     } else if state.peers.outgoing_snapshots.stalled_for(to) >= STALLED_AFTER {

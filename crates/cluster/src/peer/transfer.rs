@@ -1,16 +1,17 @@
 //! The channels of a snapshot transfer, and the sender's copies of checkpoints.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::{Index, ShardId};
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use replica::transfer::Receipt;
 use storage::StorageError;
 use storage::checkpoint::{Outgoing, Snapshots};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// Time without progress after which a copy is released, if no attempt to send it has done so.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
@@ -77,12 +78,67 @@ pub(crate) struct Piece {
 /// The receipts of one transfer.
 pub(crate) type Receipts = UnboundedReceiver<Receipt>;
 
+/// The transfers to one member, at most one for each shard. A transfer runs until its [`Receipts`] are dropped, so no
+/// attempt can end another one.
+#[derive(Default)]
+pub(crate) struct Transfers(Mutex<BTreeMap<ShardId, UnboundedSender<Receipt>>>);
+
+impl Transfers {
+    /// Starts a transfer, unless one of this shard is running.
+    pub(crate) fn begin(&self, shard: ShardId) -> Option<Receipts> {
+        let mut running = self.running();
+        let Entry::Vacant(place) = running.entry(shard) else { return None };
+        let (sender, receipts) = unbounded_channel();
+        place.insert(sender);
+        Some(receipts)
+    }
+
+    pub(crate) fn is_running(&self, shard: ShardId) -> bool {
+        self.running().contains_key(&shard)
+    }
+
+    /// Passes a receipt to the running transfer of the shard.
+    pub(crate) fn on_receipt(&self, shard: ShardId, receipt: Receipt) {
+        if let Some(transfer) = self.running().get(&shard) {
+            // An error means that the transfer has ended.
+            let _ = transfer.send(receipt);
+        }
+    }
+
+    /// Ends all transfers, because their connection has ended.
+    pub(crate) fn abort_all(&self) {
+        self.0.lock().clear();
+    }
+
+    fn running(&self) -> MutexGuard<'_, BTreeMap<ShardId, UnboundedSender<Receipt>>> {
+        let mut transfers = self.0.lock();
+        transfers.retain(|_, transfer| !transfer.is_closed());
+        transfers
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use base::rows::Schema;
     use storage::checkpoint::{Checkpoint, MemoryCheckpoint, Meta};
 
     use super::*;
+
+    /// Goal: neither a refused attempt nor one from an earlier connection ends the running transfer.
+    #[test]
+    fn an_attempt_ends_only_its_own_transfer() {
+        let (transfers, shard) = (Transfers::default(), ShardId(0));
+        let aborted = transfers.begin(shard).unwrap();
+        transfers.abort_all();
+        assert!(aborted.is_closed());
+        let mut running = transfers.begin(shard).unwrap();
+        drop(aborted);
+        assert!(transfers.begin(shard).is_none() && transfers.is_running(shard));
+        transfers.on_receipt(shard, Receipt::Installed);
+        assert_eq!(running.try_recv(), Ok(Receipt::Installed));
+        drop(running);
+        assert!(!transfers.is_running(shard) && transfers.begin(shard).is_some());
+    }
 
     /// Goal: a copy serves the next attempt for the same member, and does not outlast a member that stays away.
     #[test]

@@ -5,7 +5,7 @@ use harness::{PATIENCE, eventually};
 
 use crate::backlog::{Queue, Shape, paged_tasks, wait_until_paged};
 use crate::cluster::NAMES;
-use crate::upgrade::nodes::Nodes;
+use crate::upgrade::nodes::{Nodes, shorten_log};
 
 /// With this budget, each of the four shards keeps 8 MiB of waiting tasks in memory.
 const MEMORY_BUDGET: &str = "512MiB";
@@ -28,6 +28,7 @@ pub(super) fn upgrade(nodes: &mut Nodes<'_>) -> Result<()> {
         let paged = paged_tasks(*server)?;
         ensure!(paged == 0, "{name} has {paged} tasks only on disk while a member is older");
     }
+    shorten_log(&mut nodes.cluster);
     nodes.upgrade(2)?;
     wait_until_paged(&servers, TASKS / 2)?;
     // This start reads only the first of the rows that the release has written.

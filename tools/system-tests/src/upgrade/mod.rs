@@ -95,7 +95,9 @@ pub fn test(version: &str, scenario: Scenario) -> Result<()> {
 
 /// Runs a scenario and returns the longest pause of writes.
 fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Duration> {
-    let mut nodes = Nodes::found(programs, name)?;
+    // A leader of 0.4.0 can restart a large snapshot without end; see `docs/upgrade.md`.
+    let has_short_log = !matches!(scenario, Scenario::Backlog);
+    let mut nodes = Nodes::found(programs, name, has_short_log)?;
     let servers = nodes.cluster.addrs();
     let shared = Shared::new(COMMANDS, &servers).in_own_queues();
     let (pause, ledger) = load::run(&shared, 1, CONNECTIONS, || {

@@ -18,6 +18,11 @@ const SHARDS: &str = "4";
 /// The exit status of a server that cannot read its data directory.
 const UNREADABLE_DATA: i32 = 8;
 
+/// Makes the nodes that start from now on send a snapshot to a member that was away for a moment.
+pub(super) fn shorten_log(cluster: &mut Cluster) {
+    cluster.option("--storage-trailing-log-bytes", "64KiB");
+}
+
 /// Which program a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
@@ -42,11 +47,12 @@ pub(super) struct Nodes<'a> {
 
 impl<'a> Nodes<'a> {
     /// Founds a cluster of the old version.
-    pub(super) fn found(programs: &'a Programs, name: &str) -> Result<Nodes<'a>> {
+    pub(super) fn found(programs: &'a Programs, name: &str, has_short_log: bool) -> Result<Nodes<'a>> {
         let mut cluster = Cluster::new(&programs.old, name, false)?;
         cluster.option("--shards", SHARDS);
-        // A node that is away for a moment needs a snapshot.
-        cluster.option("--storage-trailing-log-bytes", "64KiB");
+        if has_short_log {
+            shorten_log(&mut cluster);
+        }
         if programs.release.features >= Features::TaskOptions {
             cluster.option("--webhook-targets", "127.0.0.1/32");
         }
