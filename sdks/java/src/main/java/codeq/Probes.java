@@ -3,22 +3,34 @@ package codeq;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 
-/** Finds an endpoint that answers, so that a hung node does not use up the time of a call. */
+/**
+ * Finds an endpoint that answers, so that a hung node does not use up the time of a call. Each probe needs a thread, so
+ * simultaneous calls take turns: one races the endpoints, and the others wait for its result.
+ */
 final class Probes {
     private static final long TRUST = Duration.ofSeconds(5).toNanos();
     private static final long HEAD_START = Duration.ofMillis(250).toNanos();
     /** The time for the probes of a call's first attempt. It doubles with each further attempt. */
     private static final long FIRST_TIME = Duration.ofSeconds(3).toNanos();
+    /** After this time, another call may start a race too, because a failed endpoint may be back. */
+    private static final long TURN = Duration.ofSeconds(1).toNanos();
     private static final int FAILED = -1;
 
     private final Transport transport;
     private final Cluster cluster;
     /** The latest answer that this client has received, or null after an attempt without one. */
     private volatile Answer latest;
+    /** Completes at the end of the latest turn, with the result of a race or with {@link #FAILED}. */
+    private final AtomicReference<CompletableFuture<Integer>> turn =
+            new AtomicReference<>(CompletableFuture.completedFuture(FAILED));
 
     private record Answer(int place, long at) {}
 
@@ -37,18 +49,19 @@ final class Probes {
 
     /**
      * Returns the index of the endpoint for an attempt, within {@code longest} nanoseconds. If all probes fail, that is
-     * {@code preferred}, and the request shows the reason.
+     * the preferred one, and the request shows the reason.
      *
      * @throws CodeqException if the time is over, or the thread is interrupted
      */
     int choose(int preferred, int tries, long longest) {
-        var known = latest;
-        if (cluster.endpoints().size() == 1
-                || known != null && known.place() == preferred && System.nanoTime() - known.at() < TRUST) {
+        if (isTrusted(preferred)) {
             return preferred;
         }
         try {
-            return race(preferred, Math.min(longest, FIRST_TIME << Math.min(tries - 1, 10)));
+            return raceOrWait(System.nanoTime() + Math.min(longest, FIRST_TIME << Math.min(tries - 1, 10)));
+        } catch (TimeoutException | ExecutionException late) {
+            var text = "no server answers in time: " + String.join(", ", cluster.endpoints());
+            throw new CodeqException(CodeqException.UNAVAILABLE, text, true, null);
         } catch (InterruptedException interruption) {
             Thread.currentThread().interrupt();
             throw CodeqException.interrupted();
@@ -57,8 +70,40 @@ final class Probes {
         }
     }
 
-    private int race(int preferred, long longest) throws InterruptedException {
-        long end = System.nanoTime() + longest;
+    private boolean isTrusted(int place) {
+        var known = latest;
+        return cluster.endpoints().size() == 1
+                || known != null && known.place() == place && System.nanoTime() - known.at() < TRUST;
+    }
+
+    private int raceOrWait(long end) throws InterruptedException, ExecutionException, TimeoutException {
+        var own = new CompletableFuture<Integer>();
+        try {
+            while (true) {
+                int place = cluster.preferred().get();
+                if (isTrusted(place)) {
+                    return place;
+                }
+                var current = turn.updateAndGet(last -> last.isDone() ? own : last);
+                if (current == own) {
+                    own.completeOnTimeout(FAILED, TURN, TimeUnit.NANOSECONDS);
+                    place = race(place, end);
+                    // The others may wait for a later turn by now.
+                    turn.get().complete(place);
+                } else {
+                    place = current.get(end - System.nanoTime(), TimeUnit.NANOSECONDS);
+                }
+                if (place != FAILED) {
+                    return place;
+                }
+            }
+        } finally {
+            own.complete(FAILED);
+        }
+    }
+
+    private int race(int preferred, long end) throws InterruptedException, TimeoutException {
+        long longest = end - System.nanoTime();
         int count = cluster.endpoints().size();
         var results = new LinkedBlockingQueue<Integer>();
         var threads = new ArrayList<Thread>();
@@ -85,8 +130,7 @@ final class Probes {
                     return prefer(fallback.get());
                 }
                 if (System.nanoTime() - end >= 0) {
-                    var text = "no server answers in time: " + String.join(", ", cluster.endpoints());
-                    throw new CodeqException(CodeqException.UNAVAILABLE, text, true, null);
+                    throw new TimeoutException();
                 }
             }
             return preferred;
