@@ -16,6 +16,9 @@ pub(crate) struct FaultsArgs {
     /// Scenario to run; may be repeated. Default: all scenarios.
     #[arg(long, value_enum)]
     only: Vec<Scenario>,
+    /// Scenario to leave out; may be repeated.
+    #[arg(long, value_enum)]
+    skip: Vec<Scenario>,
     /// Rounds per scenario. Default: as many as the scenario's figures need.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rounds: Option<u32>,
@@ -54,5 +57,10 @@ pub(crate) fn run(args: &FaultsArgs) -> Result<()> {
         None if args.quick => Limit::Short,
         None => Limit::Default,
     };
-    nextest::run(&nextest::names("faults", &args.only), &program, limit, &options)
+    let mut tests = nextest::names("faults", &args.only);
+    if !args.skip.is_empty() {
+        let skipped = nextest::names("faults", &args.skip);
+        tests.retain(|test| !skipped.contains(test));
+    }
+    nextest::run(&tests, &program, limit, &options)
 }

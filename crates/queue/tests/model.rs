@@ -4,8 +4,8 @@
 //! A sequence has the operations of version 0.5 from its start, from some step on, or never.
 //!
 //! Sometimes the state machine writes a checkpoint while operations continue, and restarts from the checkpoint and the
-//! later operations. `CODEQ_MODEL_SEED=<n>` changes the seed, `CODEQ_MODEL_CASES=<n>` the number of sequences. CI runs
-//! 400 sequences, which have at least 100,000 operations, with an optimised build. A failing sequence is shrunk.
+//! later operations. `CODEQ_MODEL_SEED=<n>` changes the seed, `CODEQ_MODEL_CASES=<n>` the number of sequences. 400 of
+//! them have at least 100,000 operations; the nightly tier runs 4,000. A failing sequence is shrunk.
 
 #[expect(dead_code, reason = "the other tests use all of it")]
 #[path = "it/support.rs"]

@@ -62,6 +62,9 @@ struct Report {
     printed: String,
 }
 
+/// The job that builds the program.
+const PROGRAM: &str = "program";
+
 /// Number of last lines of a failed step that the summary repeats. A long log is often cut in the middle.
 const REPEATED_LINES: usize = 40;
 
@@ -101,8 +104,9 @@ fn choose(tier: &Tier, only: &[String]) -> Result<Vec<Step>> {
     }
     let mut chosen = Vec::new();
     for stage in tier.stages.iter().rev() {
-        let is_needed = matches!(stage, Stage::Program { .. }) && !chosen.is_empty();
-        let is_chosen = |step: &Step| is_needed || only.is_empty() || only.iter().any(|text| selects(text, *step));
+        let needed = (!chosen.is_empty()).then_some(PROGRAM);
+        let is_chosen =
+            |step: &Step| needed == Some(step.0) || only.is_empty() || only.iter().any(|text| selects(text, *step));
         chosen.splice(..0, stage.steps().into_iter().filter(is_chosen));
     }
     Ok(chosen)
@@ -111,25 +115,27 @@ fn choose(tier: &Tier, only: &[String]) -> Result<Vec<Step>> {
 /// Runs the chosen steps, until a gate fails.
 fn play(tier: &Tier, chosen: &[Step], runner: &mut Runner) -> Vec<Report> {
     let mut reports = Vec::new();
-    let is_chosen = |step: &Step| chosen.contains(step);
     for stage in tier.stages {
-        if let Stage::Lanes(lanes) = stage {
-            let runner = &*runner;
-            std::thread::scope(|scope| {
-                let start = |(lane, steps): (usize, &'static [Step])| {
-                    let steps = steps.iter().copied().filter(is_chosen);
-                    scope.spawn(move || steps.map(|step| runner.run(step, lane)).collect::<Vec<_>>())
-                };
-                let lanes: Vec<_> = lanes.iter().copied().enumerate().map(start).collect();
-                reports.extend(lanes.into_iter().flat_map(|lane| lane.join().expect("a lane does not panic")));
-            });
-            continue;
-        }
-        for step in stage.steps().into_iter().filter(is_chosen) {
-            reports.push(runner.run(step, 0));
-            if reports.last().is_some_and(|report| !report.passed) {
-                return reports;
+        let is_gate = !matches!(stage, Stage::Lanes(_));
+        let ends_run = |report: &Report| is_gate && !report.passed;
+        let play_lane = &|(lane, steps): (usize, Vec<Step>)| {
+            let mut ran = Vec::new();
+            for step in steps.into_iter().filter(|step| chosen.contains(step)) {
+                ran.push(runner.run(step, lane));
+                if ran.last().is_some_and(ends_run) {
+                    break;
+                }
             }
+            ran
+        };
+        let earlier = reports.len();
+        std::thread::scope(|scope| {
+            let lanes = stage.lanes().into_iter().enumerate();
+            let lanes: Vec<_> = lanes.map(|lane| scope.spawn(move || play_lane(lane))).collect();
+            reports.extend(lanes.into_iter().flat_map(|lane| lane.join().expect("a lane does not panic")));
+        });
+        if reports[earlier..].iter().any(ends_run) {
+            break;
         }
         if let Stage::Program { profile, .. } = stage {
             runner.program = Some(target().join(profile).join("codeq"));
@@ -139,12 +145,16 @@ fn play(tier: &Tier, chosen: &[Step], runner: &mut Runner) -> Vec<Report> {
 }
 
 impl Stage {
-    fn steps(&self) -> Vec<Step> {
+    fn lanes(&self) -> Vec<Vec<Step>> {
         match self {
-            Stage::Gate(steps) => steps.to_vec(),
-            Stage::Program { build, .. } => vec![("program", build)],
-            Stage::Lanes(lanes) => lanes.concat(),
+            Stage::Gate(steps) => vec![steps.to_vec()],
+            Stage::Program { build, beside, .. } => vec![beside.to_vec(), vec![(PROGRAM, build)]],
+            Stage::Lanes(lanes) => lanes.iter().map(|steps| steps.to_vec()).collect(),
         }
+    }
+
+    fn steps(&self) -> Vec<Step> {
+        self.lanes().concat()
     }
 }
 
@@ -217,7 +227,7 @@ mod tests {
         name: "test",
         stages: &[
             Stage::Gate(&[("quick", "true 1"), ("broken", "false 1"), ("quick", "true 2")]),
-            Stage::Program { build: "true build", profile: "none" },
+            Stage::Program { build: "true build", profile: "none", beside: &[("beside", "exit 1")] },
             Stage::Lanes(&[&[("slow", "true slow")], &[("slower", "true slower")]]),
         ],
     };
@@ -233,6 +243,7 @@ mod tests {
         assert_eq!(chosen("quick").unwrap(), ["true 1", "true 2"]);
         assert_eq!(chosen("slow").unwrap(), ["true build", "true slow"]);
         assert_eq!(chosen("false").unwrap(), ["false 1"]);
+        assert_eq!(chosen("beside").unwrap(), ["exit 1"]);
         assert_eq!(chosen("unknown"), None);
     }
 
@@ -245,6 +256,7 @@ mod tests {
             reports.iter().map(|report| (report.step.1, report.passed)).collect::<Vec<_>>()
         };
         assert_eq!(ran(&TIER), [("true 1", true), ("false 1", false)]);
+        assert_eq!(ran(&Tier { stages: &TIER.stages[1..], ..TIER }), [("exit 1", false), ("true build", true)]);
         let lanes = Tier { name: "test", stages: &[Stage::Lanes(&[&[("a", "false; true"), ("a", "true")]])] };
         assert_eq!(ran(&lanes), [("false; true", false), ("true", true)]);
     }

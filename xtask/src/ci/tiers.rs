@@ -14,7 +14,8 @@ pub(super) enum Stage {
     /// Steps that run in their order. The first failure ends the tier.
     Gate(&'static [Step]),
     /// A gate that builds the program for all later steps, in the folder of this profile. It runs if any of them does.
-    Program { build: &'static str, profile: &'static str },
+    /// The steps `beside` run during the build, and are part of the gate.
+    Program { build: &'static str, profile: &'static str, beside: &'static [Step] },
     /// Lanes that run side by side, each with its steps in their order. A failure stops nothing.
     Lanes(&'static [&'static [Step]]),
 }
@@ -27,21 +28,20 @@ pub(super) struct Tier {
 const STYLE: Stage = Stage::Gate(&[("check", "cargo fmt --all --check"), ("check", "cargo xtask tidy")]);
 
 /// `--test '*'` adds the system tests, which `cargo test` leaves out.
-const TESTS: Stage = Stage::Gate(&[
-    ("check", "cargo clippy --workspace --all-targets --test '*' --locked -- -D warnings"),
-    ("check", TEST),
-]);
+const CLIPPY: Step = ("check", "cargo clippy --workspace --all-targets --test '*' --locked -- -D warnings");
+
+const TESTS: Step = ("check", TEST);
 
 const RECORDED_SEEDS: Step = ("check", "cargo xtask sim --regress");
 
 /// Before each commit. It needs no root, and installs no program.
 pub(super) const CHECK: Tier = Tier {
     name: "check",
-    stages: &[STYLE, TESTS, Stage::Gate(&[RECORDED_SEEDS, ("check", "cargo xtask changed-sdks")])],
+    stages: &[STYLE, Stage::Gate(&[CLIPPY, TESTS, RECORDED_SEEDS, ("check", "cargo xtask changed-sdks")])],
 };
 
 /// For each change. It keeps two cores busy throughout, so a step costs its processor time in any lane. A check that
-/// compiles a large tree of dependencies for itself belongs to the nightly tier.
+/// compiles a release or further dependencies belongs to the nightly tier.
 pub(super) const CI: Tier = Tier {
     name: "ci",
     stages: &[
@@ -52,47 +52,41 @@ pub(super) const CI: Tier = Tier {
             ("manifests", "cargo tree --offline --depth 1 --manifest-path compat/cli/install/Cargo.toml"),
             ("manifests", "cargo xtask tool actionlint"),
             ("manifests", "make help | grep '^test-unit '"),
+            CLIPPY,
         ]),
-        TESTS,
         // With the programs of the simulator, so that cargo compiles the crates that they share once.
         Stage::Program {
-            build: "cargo build --profile checked --locked --workspace --bin codeq --bin sim --test scenarios",
+            build: "nice -n 19 cargo build --profile checked --locked --workspace --bin codeq --bin sim \
+                    --test scenarios",
             profile: "checked",
+            beside: &[TESTS],
         },
-        Stage::Gate(&[RECORDED_SEEDS]),
         Stage::Lanes(&[CLUSTERS, CLIENTS, COMPILERS]),
     ],
 };
 
 /// These mostly wait.
 const CLUSTERS: &[Step] = &[
-    ("faults", "cargo xtask faults --quick"),
+    ("faults", "cargo xtask faults --quick --skip bodies"),
     ("full", "cargo xtask full --quick"),
     ("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
-    ("soak", "cargo xtask soak --minutes 0 --calm-seconds 0 --memory-mib 192 --languages python"),
     ("documents", "cargo xtask documents"),
     ("dashboard", "cargo xtask dashboard @quick"),
-    ("openapi", "cargo xtask openapi"),
-    ("bench", "cargo xtask bench --quick --only table --only crawl --only batches"),
 ];
 
 const CLIENTS: &[Step] = &[
-    ("sdks", "cargo xtask sdks"),
-    ("upgrade", "cargo xtask upgrade --latest"),
+    ("sdks", "cargo xtask sdks --no-releases"),
     ("workflows", "cargo xtask workflows --seeds 6"),
     ("packages", "go -C deploy/monitoring/test test -count=1 ."),
     ("packages", "cargo xtask chart"),
     ("packages", "cargo xtask dist --check --no-image"),
 ];
 
-/// These only compute, and get the time that the other lanes leave.
+/// These only compute. With `nice`, they get the time that the other lanes leave.
 const COMPILERS: &[Step] = &[
+    RECORDED_SEEDS,
     ("cross", "nice -n 19 cargo xtask cross --quick"),
-    (
-        "simulator",
-        "CODEQ_SCENARIOS=.txt CODEQ_MODEL_CASES=400 nice -n 19 cargo test --profile checked --workspace \
-         --test scenarios --test model",
-    ),
+    ("simulator", "CODEQ_SCENARIOS=.txt nice -n 19 cargo test --profile checked --workspace --test scenarios"),
     ("simulator", "nice -n 19 cargo xtask determinism"),
     ("simulator", "nice -n 19 cargo xtask sim --seed 1000 --seeds 40 --go-on"),
 ];
@@ -122,7 +116,7 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("load", "trap 'kill $(jobs -p)' EXIT; for _ in 1 2; do yes >/dev/null & done; cargo xtask ci"),
         ]]),
         // The README's build.
-        Stage::Program { build: "cargo build --release --locked", profile: "release" },
+        Stage::Program { build: "cargo build --release --locked", profile: "release", beside: &[] },
         Stage::Lanes(&[&[
             ("faults", "CODEQ_TEST_TIMED=1 cargo xtask faults --seed $SEED"),
             ("workflows", "cargo xtask workflows --seed $SEED --seeds 500"),

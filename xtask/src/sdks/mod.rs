@@ -50,6 +50,9 @@ pub(crate) struct SdksArgs {
     /// Test the compatibility with every release that has SDKs, not only with the last one.
     #[arg(long)]
     all_releases: bool,
+    /// Do not test the compatibility with a release.
+    #[arg(long, conflicts_with = "all_releases")]
+    no_releases: bool,
     /// Number of languages that run side by side. Default: 3, or 1 if the variable CODEQ_TEST_TIMED is set.
     #[arg(long)]
     jobs: Option<usize>,
@@ -105,7 +108,8 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     if !args.quick {
         install(&[HAPROXY, NGINX])?;
     }
-    let releases = if args.quick || !args.only.is_empty() { Vec::new() } else { extract(args.all_releases, folder)? };
+    let skips_releases = args.no_releases || args.quick || !args.only.is_empty();
+    let releases = if skips_releases { Vec::new() } else { extract(args.all_releases, folder)? };
     let site = Site { folder, program: &program, measured: 0, only: &args.only };
     let jobs = args.jobs.unwrap_or(if is_set("CODEQ_TEST_TIMED") { 1 } else { SIDE_BY_SIDE });
     let (next, begun) = (AtomicUsize::new(0), Instant::now());
