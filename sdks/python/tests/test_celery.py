@@ -283,6 +283,19 @@ def test_running_and_prefetched_tasks_keep_their_leases(server: Server, tmp_path
     assert site.runs() == ["prefetched", "running"]
 
 
+@pytest.mark.parametrize("patch", ["", "from gevent import monkey; monkey.patch_all()"], ids=["threads", "gevent"])
+def test_the_thread_of_a_closed_channel_has_ended(server: Server, patch: str) -> None:
+    script = f"""{patch}
+import codeq.celery, kombu
+for _ in range(20):
+    with kombu.Connection({server.url.replace("http", "codeq")!r}) as connection:
+        holder = connection.channel().holder
+        holder.close()
+        assert holder._loop.is_closed()
+"""
+    subprocess.run([sys.executable, "-c", script], check=True, timeout=LONGEST)
+
+
 def test_greenlets_that_compute_keep_their_leases(server: Server, tmp_path: Path) -> None:
     with ExitStack() as stack:
         started = []

@@ -101,7 +101,7 @@ class Holder:
         self._claiming: tuple[asyncio.Task[None], asyncio.Event] | None = None
         self._calls: set[asyncio.Task[None]] = set()
         self._loop, self._is_closed = threads.Loop(), False
-        threads.start(self._run)
+        self._join = threads.start(self._run)
         atexit.register(self.close)
 
     def consume(self, queues: Sequence[str]) -> None:
@@ -140,6 +140,7 @@ class Holder:
             self._wait_for(self._close())
             self._soon(self._loop.stop)
             self._is_closed = True
+            self._join(CLOSE_MAX)
             threads.flush_log()
 
     def _run(self) -> None:

@@ -44,11 +44,17 @@ def new_lock() -> _thread.LockType:
     return lock
 
 
-def start(run: Callable[[], object]) -> None:
-    """Starts a thread that does not delay the end of the process."""
+def start(run: Callable[[], object]) -> Callable[[float], None]:
+    """Starts a thread that does not delay the end of the process. Returns a function that joins it, with a time limit.
+
+    Join it before the process exits: the interpreter can crash when it ends a thread that is inside a greenlet.
+    """
     if not has_greenlets():
-        threading.Thread(target=run, name="codeq-celery", daemon=True).start()
-        return
+        plain = threading.Thread(target=run, name="codeq-celery", daemon=True)
+        plain.start()
+        return plain.join
+    running = new_lock()
+    running.acquire()
 
     def run_beside_greenlets() -> None:
         _beside_greenlets.add(thread := _original("get_ident")())
@@ -56,9 +62,16 @@ def start(run: Callable[[], object]) -> None:
             run()
         finally:
             _beside_greenlets.remove(thread)
+            running.release()
+
+    def join(seconds: float) -> None:
+        """Blocks all greenlets of the caller, so the thread must be about to end."""
+        if running.acquire(timeout=seconds):
+            running.release()
 
     log.addFilter(_may_log)
     _original("start_new_thread")(run_beside_greenlets, ())
+    return join
 
 
 def _may_log(record: logging.LogRecord) -> bool:
