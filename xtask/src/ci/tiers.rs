@@ -113,7 +113,12 @@ pub(super) const NIGHTLY: Tier = Tier {
                 "copy=$(mktemp -d); trap 'rm -rf \"$copy\"' EXIT; git clone --quiet . \"$copy\"; cd \"$copy\"; \
                  cargo update; cargo test --workspace --no-fail-fast",
             ),
-            ("load", "trap 'kill $(jobs -p)' EXIT; for _ in 1 2; do yes >/dev/null & done; cargo xtask ci"),
+            // Everything gets the lowest priority. Otherwise the load would starve the steps of `ci` that use `nice`.
+            (
+                "load",
+                "renice -n 19 -p $$; trap 'kill $(jobs -p)' EXIT; for _ in 1 2; do yes >/dev/null & done; \
+                 cargo xtask ci",
+            ),
         ]]),
         // The README's build.
         Stage::Program { build: "cargo build --release --locked", profile: "release", beside: &[] },
