@@ -23,9 +23,6 @@ pub(crate) struct PlantedArgs {
     /// Report a bug as not found after this many seeds.
     #[arg(long, default_value_t = 2_000)]
     seeds: u64,
-    /// Build the bugs without optimisation. This is faster for a few bugs that the first seeds find.
-    #[arg(long)]
-    unoptimised: bool,
 }
 
 /// Folder of the patches.
@@ -37,6 +34,11 @@ const OPTIONS: [(&str, &str); 3] = [
     ("After the upgrade", "upgrade_ms=1 paging=0"),
     ("", "upgrade_ms=0 paging=0"),
 ];
+
+/// With these variables, cargo compiles little more than what a patch changes. By default, it would also optimise
+/// across the units of each crate again.
+const INCREMENTAL: [(&str, &str); 3] =
+    [("CARGO_INCREMENTAL", "1"), ("CARGO_PROFILE_CHECKED_CODEGEN_UNITS", "256"), ("CARGO_PROFILE_CHECKED_LTO", "off")];
 
 /// First seed of each search.
 const FROM: u64 = 100;
@@ -61,7 +63,7 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
     for patch in &chosen {
         let text = std::fs::read_to_string(patch)?;
         let (_, options) = OPTIONS.into_iter().find(|(words, _)| text.starts_with(words)).expect("the last matches");
-        let built = copy.build(patch, if args.unoptimised { "dev" } else { "checked" })?;
+        let built = copy.build(patch)?;
         let found = first_red(&built, args.seeds, options)?;
         let most = needed.entry(options).or_insert(1);
         match &found {
@@ -145,13 +147,12 @@ impl Worktree {
     }
 
     /// Builds the simulator with a bug and returns its path.
-    fn build(&self, patch: &Path, profile: &str) -> Result<PathBuf> {
+    fn build(&self, patch: &Path) -> Result<PathBuf> {
         self.git(&["apply", &patch.display().to_string()])?;
         // In a folder of its own, no file with a bug can take the place of one without.
         let folder = target().join("planted/target").display().to_string();
-        let arguments = ["build", "--package", "sim", "--profile", profile, "--target-dir", &folder];
-        let variables = [("CARGO_INCREMENTAL", "1"), ("CARGO_PROFILE_CHECKED_CODEGEN_UNITS", "256")];
-        let built = built_with(&self.0, &arguments, "sim", &variables);
+        let arguments = ["build", "--package", "sim", "--profile", "checked", "--target-dir", &folder];
+        let built = built_with(&self.0, &arguments, "sim", &INCREMENTAL);
         self.git(&["checkout", "--quiet", "--", "."])?;
         built
     }
