@@ -53,12 +53,14 @@ impl OneWay {
 pub(super) struct BrokenLinks(BTreeMap<u64, Mono>);
 
 impl BrokenLinks {
-    /// Sets the alarm. A member is running if it has a connection in one direction, or if a third member reaches it.
+    /// Sets the alarm. A member is running if it has a connection in one direction, or if another voter reaches it.
+    /// A learner's report proves nothing: until it has caught up, it may not know the member, and cannot miss it.
     pub(super) fn check<S: StateMachine>(&mut self, state: &State<S>, now: Mono, troubles: &BTreeMap<u64, Trouble>) {
         let mut missing = state.missing();
         if !missing.is_empty() {
             let mut reports = fresh_reports(state);
-            reports.retain(|id, _| missing.iter().all(|missed| missed.id != *id));
+            let voters = state.membership.members().configuration.voters;
+            reports.retain(|id, _| voters.contains(id) && missing.iter().all(|missed| missed.id != *id));
             let is_reached = |id| reports.values().any(|report| report.missing.iter().all(|missed| missed.id != id));
             missing.retain(|one| matches!(troubles.get(&one.id), Some(Trouble::OneWay(_))) || is_reached(one.id));
         }

@@ -113,6 +113,10 @@ async fn try_send<S: StateMachine>(
     }
     let Some(mut receipts) = link.begin_transfer(shard) else { return Ok(false) };
     let to = (shard, link.id);
+    let peer = state.membership.name(link.id);
+    let text = format!("preparing a snapshot for {peer}; a large one takes minutes");
+    let preparing = Draft::new(Level::Info, "raft.snapshot.preparing", text).with("peer", &*peer);
+    log_event(state, shard, preparing.repeats(format!("{peer} {shard}")));
     let context = state.clone();
     let taken = tokio::task::spawn_blocking(move || {
         let snapshots = context.checkpoints.snapshots_of(shard);
@@ -128,7 +132,6 @@ async fn try_send<S: StateMachine>(
     let Ok(mut snapshot) = SnapshotSender::new(shard, copy?, message) else { return Ok(false) };
     let length = snapshot.snapshot().length;
     let Meta { index, term, .. } = snapshot.snapshot().meta.clone();
-    let peer = state.membership.name(link.id);
     let sending =
         Draft::new(Level::Info, "raft.snapshot.sending", format!("sending a snapshot at index {index} to {peer}"))
             .with("index", index.0)

@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::is_timed;
+use harness::{PATIENCE, eventually, is_timed};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, NAMES, wait_until};
+use crate::cluster::{Cluster, NAMES, NODES};
 use crate::faults::figures::{Figures, Watch};
 use crate::faults::run::Run;
 use crate::load::fill;
@@ -24,6 +24,9 @@ const KILLED_AFTER: [Duration; 2] = [Duration::from_millis(150), Duration::from_
 /// On a slow machine, the load can outrun the short log during each installation of a snapshot. Unless the run is
 /// timed, the load therefore creates no more tasks after this time.
 const CHASE_MAX: Duration = Duration::from_secs(15);
+
+/// How many times as long as the creation of the tasks a join may take, beyond the usual patience.
+const FILLS_PER_JOIN_MAX: u32 = 3;
 
 /// Bytes per payload.
 const PAYLOAD_BYTES: usize = 100;
@@ -42,6 +45,8 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
     let task = json!({ "command": "backlog", "payload": payload, "delaySeconds": 86_400 });
     fill(cluster.addr(leader), &task, tasks)?;
     println!("{tasks} tasks of {PAYLOAD_BYTES} bytes created in {:.1} s", begun.elapsed().as_secs_f64());
+    // A snapshot takes time in proportion to its tasks, as their creation does.
+    let patience = PATIENCE + begun.elapsed() * FILLS_PER_JOIN_MAX;
     cluster.end_steady()?;
     let joins = run.under_load(&mut cluster, |cluster, shared| {
         let mut joins = Figures::default();
@@ -61,11 +66,12 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
             std::thread::sleep(KILLED_AFTER[usize::from(!run.quick)]);
             cluster.kill(place)?;
             cluster.spawn(place)?;
-            wait_until("the new member to vote", || {
+            eventually(patience, || {
                 if !is_timed() && begun.elapsed() > CHASE_MAX {
                     shared.drain();
                 }
-                Ok(cluster.view(place).is_some_and(|view| view.voter))
+                ensure!(cluster.view(place).is_some_and(|view| view.voter), "the new member does not vote");
+                Ok(())
             })?;
             shared.resume();
             let took = begun.elapsed();
@@ -73,6 +79,7 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
             cluster.wait_until_ready(place)?;
             let stats = cluster.ask(place, "GET", "/v1/codeq/admin/queues/backlog?consistency=stale", &Value::Null)?;
             ensure!(stats.json()?["delayed"] == tasks, "{} votes, but does not have all tasks: {stats}", NAMES[place]);
+            check_logs(cluster)?;
             println!(
                 "round {round}: {} votes again after {:.1} s; {before:.0} writes/s before, {during:.0} during: {:.0} %",
                 NAMES[place],
@@ -84,5 +91,16 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
         Ok(joins)
     })?;
     println!("from the start of a node without data until it votes: {joins}");
+    Ok(())
+}
+
+/// Checks that the logs name the snapshot as the reason for the wait, and not the network.
+fn check_logs(cluster: &Cluster) -> Result<()> {
+    let logged = |text| (0..NODES).map(|place| cluster.logged(place, text)).sum::<Result<usize>>();
+    ensure!(
+        logged("raft.snapshot.preparing")? > 0 || logged("raft.snapshot.sending")? == 0,
+        "no node has logged that it prepares the snapshot"
+    );
+    ensure!(logged("alarm link-broken raised")? == 0 || !is_timed(), "an alarm blames the network");
     Ok(())
 }
