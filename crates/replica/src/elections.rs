@@ -212,8 +212,8 @@ impl Elections {
             return Err(Malformed);
         }
         let mut last = VecDeque::new();
-        for number in first + 1..=total {
-            last.push_back(Election { number, ..Election::decode(reader)? });
+        for earlier in first..total {
+            last.push_back(Election { number: earlier + 1, ..Election::decode(reader)? });
         }
         Ok(Elections { total, last: Arc::new(last) })
     }
