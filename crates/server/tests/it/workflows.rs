@@ -99,6 +99,7 @@ async fn mistakes_are_named() {
     let names: Vec<String> = (0..101).map(|number| number.to_string()).collect();
     for (more, code, field) in [
         (json!({"dependsOn": ["a"], "ifFailed": "skip"}), "invalid_dependency", "tasks[1].ifFailed"),
+        (json!({"dependsOn": [{"name": "a", "ifFailed": "skip"}]}), "invalid_dependency", "tasks[1].ifFailed"),
         (json!({"ifFailed": "run"}), "invalid_dependency", "tasks[1].ifFailed"),
         (json!({"dependsOn": names}), "invalid_dependency", "tasks[1].dependsOn"),
         (json!({"dependsOn": [7]}), "invalid_body", "tasks[1].dependsOn"),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::json::Object;
+use api::json::{Object, Text};
 use api::v1::limits::{BATCH_DEPENDENCIES_MAX, BATCH_TASKS_MAX, NAME_BYTES_MAX};
 use api::v1::{BatchBody, CallbacksBody, CreateBody, DependencyBody, PartBody};
 use api::{ApiResult, Code, Problem};
@@ -26,11 +26,18 @@ pub(super) struct Member<'a> {
     part: PartBody<'a>,
     task: CreateBody<'a>,
     /// The items of `dependsOn`.
-    depends_on: Vec<DependencyBody<'a>>,
+    depends_on: Vec<Dependency<'a>>,
     /// The condition of a callback task.
     when: Option<When>,
     /// Its path in the request.
     field: String,
+}
+
+/// An item of `dependsOn`. It is small, because a request has up to [`BATCH_DEPENDENCIES_MAX`] of them.
+struct Dependency<'a> {
+    name: Text<'a>,
+    /// `None`: the task's field decides.
+    if_failed: Option<IfFailed>,
 }
 
 pub(super) fn check_count(tasks: &[&RawValue]) -> ApiResult<()> {
@@ -60,12 +67,14 @@ pub(super) fn parse_tasks<'a>(caller: Caller<'_>, tasks: &[&'a RawValue]) -> Api
     Ok(members)
 }
 
-/// The most memory that [`parse_tasks`] and the operation take. It can be forty times the size of the text.
+/// Estimates the memory that [`parse_tasks`] and the operation take. It can be many times the size of the text.
 pub(super) fn parsed_bytes(tasks: &[&RawValue]) -> usize {
+    // The request, the operation of the current try, and the decoded entry.
+    const COPIES: usize = 3;
     // The shortest item of `dependsOn` is `"",`.
     let dependencies: usize = tasks.iter().map(|json| (json.get().len() / 3).min(DEPENDENCIES_MAX)).sum();
-    tasks.len() * (size_of::<Member<'_>>() + size_of::<NewPart<'_>>())
-        + dependencies.min(BATCH_DEPENDENCIES_MAX) * (size_of::<DependencyBody<'_>>() + size_of::<DependsOn<'_>>())
+    tasks.len() * (size_of::<Member<'_>>() + COPIES * size_of::<NewPart<'_>>())
+        + dependencies.min(BATCH_DEPENDENCIES_MAX) * (size_of::<Dependency<'_>>() + COPIES * size_of::<DependsOn<'_>>())
 }
 
 /// Parses the tasks and the callback tasks of a new batch, and checks its name and its labels.
@@ -82,7 +91,7 @@ pub(super) fn parse_batch<'a>(caller: Caller<'_>, body: &BatchBody<'a>) -> ApiRe
 }
 
 /// Parses an item of `dependsOn`.
-fn parse_dependency(json: &RawValue) -> ApiResult<DependencyBody<'_>> {
+fn parse_dependency(json: &RawValue) -> ApiResult<Dependency<'_>> {
     let mut dependency = DependencyBody::default();
     if json.get().starts_with('{') {
         dependency = serde_json::from_str(json.get()).unwrap_or_default();
@@ -90,16 +99,15 @@ fn parse_dependency(json: &RawValue) -> ApiResult<DependencyBody<'_>> {
     } else if json.get().starts_with('"') {
         dependency.name = serde_json::from_str(json.get()).ok();
     }
-    if dependency.name.is_none() {
+    let Some(name) = dependency.name else {
         return Err(invalid_body("an item of dependsOn must be a name, or an object with name and ifFailed")
             .map_field("dependsOn"));
-    }
-    Ok(dependency)
+    };
+    Ok(Dependency { name, if_failed: dependency.if_failed.as_deref().map(if_failed).transpose()? })
 }
 
 /// Reads the field `ifFailed`.
-fn if_failed(given: Option<&str>, default: IfFailed) -> ApiResult<IfFailed> {
-    let Some(given) = given else { return Ok(default) };
+fn if_failed(given: &str) -> ApiResult<IfFailed> {
     let known = IfFailed::NAMES.iter().find(|(_, name)| *name == given).map(|(if_failed, _)| *if_failed);
     let problem = || Problem::new(Code::InvalidDependency, "ifFailed must be wait, cancel or run").field("ifFailed");
     known.ok_or_else(|| Box::new(problem()))
@@ -130,8 +138,11 @@ impl<'a> Member<'a> {
                 format!("a task can name at most {DEPENDENCIES_MAX} others; use dependsOnAll to wait for more");
             return Err(Box::new(Problem::new(Code::InvalidDependency, detail).field("dependsOn")).map_field(&field));
         }
-        let depends_on: ApiResult<_> = names.into_iter().map(parse_dependency).collect();
-        Ok(Member { depends_on: depends_on.map_err(|problem| problem.map_field(&field))?, part, task, when, field })
+        let mut depends_on = Vec::with_capacity(names.len());
+        for json in names {
+            depends_on.push(parse_dependency(json).map_err(|problem| problem.map_field(&field))?);
+        }
+        Ok(Member { depends_on, part, task, when, field })
     }
 
     /// Converts the task to its part of an operation.
@@ -147,12 +158,10 @@ impl<'a> Member<'a> {
     fn convert(&'a self, creator: &TaskCreator, caller: Caller<'a>, trace: &TraceContext) -> ApiResult<NewPart<'a>> {
         let name = self.part.name.as_deref().unwrap_or_default();
         self.check_relations(name)?;
-        let of_task = if_failed(self.part.if_failed.as_deref(), IfFailed::Wait)?;
-        let dependency = |on: &'a DependencyBody<'a>| {
-            let name = on.name.as_deref().unwrap_or_default();
-            Ok(DependsOn { name, if_failed: if_failed(on.if_failed.as_deref(), of_task)? })
-        };
-        let depends_on = self.depends_on.iter().map(dependency).collect::<ApiResult<_>>()?;
+        let of_task = self.part.if_failed.as_deref().map_or(Ok(IfFailed::Wait), if_failed)?;
+        let dependency =
+            |on: &'a Dependency<'a>| DependsOn { name: &on.name, if_failed: on.if_failed.unwrap_or(of_task) };
+        let depends_on = self.depends_on.iter().map(dependency).collect();
         let after_all = (self.part.depends_on_all == Some(true)).then_some(of_task);
         let task = creator.check(caller, NewTask::of_body(&self.task, caller.warnings)?, trace)?;
         Ok(NewPart { name, depends_on, after_all, when: self.when, shard: creator.home_of(&task), task })
