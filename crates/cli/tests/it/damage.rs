@@ -122,7 +122,7 @@ fn a_rebuild_waits_until_the_member_can_be_spared() {
     let refused = run(&["snapshot", "save", &shown(&file), "--endpoints", &addr], &[]);
     assert!(refused.status != Some(0) && refused.output.contains("is damaged") && !file.exists(), "{refused:?}");
     let leader = || ask(&addr, "/cluster/leader", None).json()["name"].clone();
-    nodes[1].wait_for("transferring leadership to node-0 (full disk or damaged data)");
+    nodes[1].wait_for("transferring leadership to node-0 (full or slow disk, damaged data or full memory)");
     eventually("the intact member leads", || (leader() == "node-0").then_some(()));
     // The node stays ready until a health report shows it that the new leader can serve its clients.
     eventually("the damaged member is not ready", || {

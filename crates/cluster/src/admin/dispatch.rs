@@ -150,7 +150,8 @@ impl<S: StateMachine> Handle<S> {
     }
 
     /// The quorum numbers of the cluster if this member stopped, as this node knows them. A member that is behind, has
-    /// damaged data or a hung disk does not count as available, and of two that cannot reach each other only one does.
+    /// damaged data or a slow or hung disk does not count as available, and of two that cannot reach each other only
+    /// one does.
     ///
     /// # Errors
     /// The member does not exist, or this node has no groups yet.

@@ -31,7 +31,7 @@ pub(crate) mod why {
     pub(crate) const SHUTDOWN: &str = "shutdown";
     /// An operator requested the transfer.
     pub(crate) const OPERATOR: &str = "operator";
-    /// The node's disk is full, or its data is damaged.
+    /// The node's disk is full or slow, its data is damaged, or it needs far more memory than the others.
     pub(crate) const STORAGE: &str = "storage";
     /// The node is no longer a voter.
     pub(crate) const REMOVED: &str = "removed";
@@ -42,7 +42,7 @@ pub(crate) mod why {
     pub(crate) fn sentence(reason: &str) -> &'static str {
         match reason {
             SHUTDOWN => "node shutdown",
-            STORAGE => "full disk or damaged data",
+            STORAGE => "full or slow disk, damaged data or full memory",
             REMOVED => "no longer a voter",
             BALANCE => "leader balancing",
             _ => "operator request",

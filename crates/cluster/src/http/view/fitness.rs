@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use replica::observations::Findings;
 
-use crate::health::alarms::Alarm;
+use crate::health::alarms::{Alarm, AlarmKind};
 use crate::health::report::{behind, is_late};
 use crate::http::view::inspection::Inspection;
 
@@ -39,7 +39,16 @@ impl Inspection {
             || self.members.observed.unreported.contains(&id).then(|| "not connected in both directions".into());
         let hung = self.hung_disk(id).map(|_| "its disk does not respond".into());
         let damaged = is_damaged.then(|| "its data is damaged".into());
-        hung.or(damaged).or_else(|| self.why_behind(id)).or_else(connecting)
+        let slow = || self.has_slow_disk(id).then(|| "its disk is slow".into());
+        hung.or(damaged).or_else(|| self.why_behind(id)).or_else(slow).or_else(connecting)
+    }
+
+    /// Leaders keep little log for a member with a slow disk, so it can need a snapshot at any time.
+    fn has_slow_disk(&self, id: u64) -> bool {
+        match id == self.id {
+            true => self.alarms.iter().any(|(kind, ..)| *kind == AlarmKind::SlowStorage),
+            false => self.reports.get(&id).is_some_and(|(_, report)| report.has(AlarmKind::SlowStorage)),
+        }
     }
 
     /// The text of a member's alarm for a hung disk.

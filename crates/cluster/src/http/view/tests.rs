@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base::{Millis, ShardId};
 use replica::{Members, Progress, Role, ShardStatus};
 
+use crate::health::alarms::AlarmKind;
 use crate::health::report::{Measured, Missing, Report};
 use crate::http::view::health::IF_FOR_GOOD;
 use crate::http::view::inspection::{About, Inspection};
@@ -231,6 +232,20 @@ fn a_member_that_makes_no_progress_does_not_count() {
     inspection.last_turn = Millis(2_001);
     let failed = ["storage: a write has not returned", "lag: blocked: its main loop does not run"];
     assert_eq!(failed_checks(&inspection), failed);
+}
+
+/// Goal: of three members, only the one with a slow disk may stop. It stays ready while it keeps up.
+#[test]
+fn a_member_with_a_slow_disk_does_not_count() {
+    let left = |inspection: &Inspection| [1, 2, 3].map(|stopped| inspection.reliable(Some(stopped)).len());
+    let alarms = vec![(AlarmKind::SlowStorage, "a sync takes 352 ms".to_owned(), Millis(0))];
+    let mut other = cluster_of_three(2, [Some(10), Some(10)]);
+    other.reports.insert(3, (Millis(10), Report { alarms: alarms.clone(), ..Report::default() }));
+    assert_eq!((left(&other), other.quorum().failure_tolerance), ([1, 1, 2], 0));
+    assert_eq!(other.nodes().nodes[2].message, "reachable, but its disk is slow");
+    let slow = Inspection { alarms, ..cluster_of_three(2, [Some(10), Some(10)]) };
+    assert_eq!(left(&slow), [2, 1, 1]);
+    assert!(failed_checks(&slow).is_empty());
 }
 
 /// Goal: while two followers cannot reach each other, either of them may stop, but the leader may not. The one that
