@@ -324,7 +324,10 @@ impl<S: StateMachine> Driver<S> {
             // A node that leads nothing stops after one round of checkpoints. If it waited for a checkpoint of all
             // entries, a constant stream of new ones would keep it from stopping.
             let saves_last = self.stopping && (self.leads() || !self.node.runner.has_saved_since_stop());
-            self.node.runner.checkpoint(now, saves_last, &mut self.pool, &mut self.background);
+            // So would further rounds: on a slow disk, the next one is always due.
+            if saves_last || !self.is_done() {
+                self.node.runner.checkpoint(now, saves_last, &mut self.pool, &mut self.background);
+            }
             if self.last_led.is_some() && self.leads() {
                 self.last_led = Some(Instant::now());
             }
