@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 use crate::batches::inputs::{Ended, output_of};
 use crate::batches::resources::{part_to_api, state_name};
-use crate::batches::stored::{self, summary_of};
+use crate::batches::stored::{self, TASKS_PER_READ, summary_of};
 use crate::caller::Caller;
 use crate::filter::{bad, unknown_parameter};
 use crate::shards::Shards;
@@ -155,16 +155,16 @@ impl Item<'_> {
     async fn result_of_child(self, id: BatchId) -> ApiResult<(Option<Arc<str>>, bool)> {
         // This node has just read its parent, which has the same shard.
         let child = stored::read(self.shards, &summary_of(id), Freshness::STALE).await?;
-        let Some(progress) = child.and_then(|child| child.progress) else { return Ok((None, true)) };
-        let Some(from) = progress.final_task else { return Ok((None, false)) };
-        let child = stored::read(self.shards, &BatchOf { id, from, limit: 1 }, Freshness::STALE).await?;
-        let Some(batch) = &child else { return Ok((None, true)) };
-        match batch.tasks.first() {
-            Some(part) if part.state == Some(State::Completed) => {
-                Ok((Item { shards: self.shards, batch, part, freshness: self.freshness }.output().await?, true))
-            }
-            other => Ok((None, other.is_none_or(|part| part.standing != Standing::Skipped))),
+        let Some(child) = child else { return Ok((None, true)) };
+        for of in places_of_final_task(&child) {
+            let Some(batch) = &stored::read(self.shards, &of, Freshness::STALE).await? else { return Ok((None, true)) };
+            let Some(part) = batch.tasks.iter().rfind(|part| part.is_after_all) else { continue };
+            return match part.state {
+                Some(State::Completed) => Ok((Item { batch, part, ..self }.output().await?, true)),
+                _ => Ok((None, part.standing != Standing::Skipped)),
+            };
         }
+        Ok((None, false))
     }
 
     async fn error(self) -> ApiResult<Option<String>> {
@@ -195,6 +195,16 @@ impl Item<'_> {
         }
         let question = queries::held_task(batch.id, part.number);
         Ok(shards.read(part.shard, question, freshness).await?.1.map(Definition::Encoded))
+    }
+}
+
+/// Returns the reads that can find the task whose result is that of the batch. A batch that has not changed since
+/// version 0.4 does not name this task, so all its tasks are searched, from the end.
+fn places_of_final_task(batch: &BatchView) -> Vec<BatchOf> {
+    let read = |from, limit| BatchOf { id: batch.id, from, limit };
+    match &batch.progress {
+        Some(progress) => Vec::from_iter(progress.final_task.map(|number| read(number, 1))),
+        None => (0..batch.parts).step_by(TASKS_PER_READ).rev().map(|from| read(from, TASKS_PER_READ)).collect(),
     }
 }
 

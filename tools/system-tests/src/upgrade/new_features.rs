@@ -21,6 +21,8 @@ pub(super) struct NewFeatures {
     servers: Vec<SocketAddr>,
     /// The path of the batch.
     batch: String,
+    /// The path of a batch whose child batches have ended.
+    nested: String,
     /// The fingerprint of the one group in which the release shows both dead letters.
     fingerprint: String,
 }
@@ -47,7 +49,7 @@ impl NewFeatures {
         }
         let groups = client.get(GROUPS)?;
         let fingerprint = groups["groups"][0]["fingerprint"].as_str().context("there is no group")?.to_owned();
-        Ok(NewFeatures { servers: servers.to_vec(), batch, fingerprint })
+        Ok(NewFeatures { servers: servers.to_vec(), batch, nested: finish_child_batches(&client)?, fingerprint })
     }
 
     fn requests(&self) -> [(&'static str, String, Value); 6] {
@@ -105,6 +107,9 @@ impl NewFeatures {
         eventually(PATIENCE, || expect(&client.get(&self.batch)?, "/state", &json!("SUCCEEDED")))?;
         client.complete(&client.claim("new-delayed")?, &json!({}))?;
         check_spread(&client)?;
+        let results = client.get(&format!("{}/results?include=children", self.nested))?;
+        expect(&results, "/results/1/result/step", &json!("new-final"))?;
+        expect(&results, "/results/2/noResult", &json!(true))?;
         expect(&client.get(SCHEDULE)?, "/owner", &json!("shop"))?;
         self.servers.iter().try_for_each(|server| {
             let client = Retrying(vec![*server]);
@@ -117,6 +122,23 @@ impl NewFeatures {
             check_selects(&client, &self.fingerprint, 2)
         })
     }
+}
+
+/// Runs a batch with two child batches, of which only the first has a final task. Returns its path.
+fn finish_child_batches(client: &Retrying) -> Result<String> {
+    let batch = json!({ "tasks": [{ "command": "new-parent", "payload": 1 }] });
+    let batch = batch_path(&client.post_once("new-nested", "/v1/codeq/batches", &batch)?["batchId"])?;
+    let parent = client.claim("new-parent")?;
+    let inner = json!({ "command": "new-inner", "payload": 1 });
+    for tasks in [json!([{ "command": "new-final", "payload": 1, "dependsOnAll": true }, inner]), json!([inner])] {
+        client.report(&parent, "children", json!({ "batch": { "tasks": tasks } }))?;
+    }
+    client.complete(&parent, &json!({}))?;
+    for step in ["new-inner", "new-inner", "new-final"] {
+        client.complete(&client.claim(step)?, &json!({ "step": step }))?;
+    }
+    eventually(PATIENCE, || expect(&client.get(&batch)?, "/state", &json!("SUCCEEDED")))?;
+    Ok(batch)
 }
 
 /// Creates one task in each of these runs of a producer session. Returns the shards in their ids.
