@@ -23,7 +23,8 @@ const HAND_OVER_INTERVAL: Millis = Millis(100);
 /// Pause between two changes of members.
 const CHANGE_PAUSE: Millis = Millis(100);
 
-/// Groups are distributed once no leader has changed for `CALM`, one at a time with a pause of `SPREAD_PAUSE`.
+/// Groups are distributed once no leader has changed for `CALM`, one at a time with a pause of `SPREAD_PAUSE`, and only
+/// to members that have responded throughout `CALM`.
 const CALM: Millis = Millis(30_000);
 const SPREAD_PAUSE: Millis = Millis(5_000);
 
@@ -41,6 +42,8 @@ pub struct Leadership {
     next_try: Mono,
     calm_since: Mono,
     next_spread: Mono,
+    /// The members that have failed to respond within the last [`CALM`], and when they last did so.
+    unsteady: BTreeMap<u64, Mono>,
     /// Records that members have sent and that differ from the stored ones.
     corrections: BTreeMap<u64, Member>,
     /// When each learner of a group led here came close enough to the end of the log.
@@ -156,16 +159,12 @@ impl Leadership {
         let is_spread = replica.shards().len() < 2;
         if !is_spread && now.mono - self.calm_since >= CALM && now.mono >= self.next_spread {
             self.next_spread = now.mono + SPREAD_PAUSE;
-            let spread = |shard: ShardId| {
-                let progress = replica.progress(shard);
-                let preferred = preferred(shard, &progress).filter(|id| !self.avoided.contains(id))?;
-                let is_fit = is_fit(preferred, &progress, LAG_MAX) && !is_full(preferred, &progress);
-                (preferred != me && is_fit).then_some(preferred)
-            };
+            let spread = |shard| self.balanced_leader(shard, &replica.progress(shard)).filter(|id| *id != me);
             events.extend(transfers(me, replica, spread).into_iter().take(1));
         }
         if now.mono >= self.next_change {
             self.next_change = now.mono + CHANGE_PAUSE;
+            self.observe(now, replica.shards().into_iter().flat_map(|shard| replica.progress(shard)));
             // A former member or demoted voter transfers the groups that it leads. The next leader changes the group's
             // members.
             let records = replica.members(RECORDS);
@@ -188,6 +187,19 @@ impl Leadership {
             events.extend(self.correct(replica));
         }
         events
+    }
+
+    /// Records which members of the groups led here do not respond.
+    fn observe(&mut self, now: Now, members: impl IntoIterator<Item = Progress>) {
+        self.unsteady.retain(|_, silent| now.mono - *silent < CALM);
+        self.unsteady.extend(members.into_iter().filter(|member| !member.active).map(|member| (member.id, now.mono)));
+    }
+
+    /// Returns the preferred leader of a group, if it is likely to keep the group.
+    fn balanced_leader(&self, shard: ShardId, progress: &[Progress]) -> Option<u64> {
+        let id = preferred(shard, progress)?;
+        let is_trusted = !self.avoided.contains(&id) && !self.unsteady.contains_key(&id);
+        (is_trusted && is_fit(id, progress, LAG_MAX) && !is_full(id, progress)).then_some(id)
     }
 
     /// Returns the changes for the groups led here: every group gets the members of group 0, and learners that have
@@ -379,6 +391,21 @@ mod tests {
         assert_eq!(quiet.caught_up(now(0), shard, &probed(100)), [4], "it has everything, from a snapshot");
         assert!(leadership.caught_up(now(60), shard, &learner(95)).is_empty());
         assert_eq!(leadership.caught_up(now(160), shard, &learner(95)), [4]);
+    }
+
+    #[test]
+    fn a_member_that_keeps_freezing_gets_no_group_until_it_is_steady() {
+        let mut leadership = Leadership::default();
+        let mut leaders_at = |second: u64, active: bool| {
+            let progress = || [member(1, 5), member(2, 5), Progress { active, ..member(3, 5) }];
+            leadership.observe(Now { mono: Mono(second * 1_000), ..Now::default() }, progress());
+            [1, 2].map(|shard| leadership.balanced_leader(ShardId(shard), &progress()))
+        };
+        for second in 0..=100 {
+            assert_eq!(leaders_at(second, second % 20 != 0), [Some(2), None], "after {second} s");
+        }
+        assert_eq!(leaders_at(129, true), [Some(2), None]);
+        assert_eq!(leaders_at(130, true), [Some(2), Some(3)]);
     }
 
     #[test]
