@@ -1,5 +1,7 @@
-//! Three nodes change their cluster secret one by one, under load.
+//! Three nodes change their cluster secret one by one, and blame the secret only if it differs.
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
@@ -67,6 +69,13 @@ impl Drop for Ending<'_> {
     }
 }
 
+fn create_secrets(plain: &Plain) {
+    for name in ["old", "new"] {
+        let out = plain.folder.path().join(name).display().to_string();
+        assert_eq!(run(&["credentials", "create", "--only", "cluster-secret", "--out", &out], &[]).status, Some(0));
+    }
+}
+
 fn start(plain: &Plain, place: usize, (own, accepted): Secrets) -> Codeq {
     let flag = |flag: &str, name: &str| format!("--{flag}={}/{name}/cluster-secret", plain.folder.path().display());
     let mut flags = vec![format!("--initial-cluster={}", plain.list())];
@@ -92,10 +101,7 @@ fn wait_until_whole(plain: &Plain) {
 #[expect(clippy::print_stdout, reason = "the figures of the run, for --nocapture")]
 fn the_secret_changes_without_a_failed_request() {
     let plain = Plain::new();
-    for name in ["old", "new"] {
-        let out = plain.folder.path().join(name).display().to_string();
-        assert_eq!(run(&["credentials", "create", "--only", "cluster-secret", "--out", &out], &[]).status, Some(0));
-    }
+    create_secrets(&plain);
     let mut nodes = Vec::from_iter((0..3).map(|place| start(&plain, place, (None, None))));
     wait_until_whole(&plain);
 
@@ -131,4 +137,30 @@ fn the_secret_changes_without_a_failed_request() {
         let line = node.wait_for("bad-secret");
         assert!(line.contains("cluster.acceptedSecret"), "{line}");
     }
+    nodes[1].wait_for("refused a connection from 127.0.0.1: node-c has no cluster secret or a different one");
+}
+
+/// Goal: after a freeze, a node finds greetings whose senders have given up. It does not blame their secret.
+#[test]
+fn an_abandoned_handshake_is_not_a_wrong_secret() {
+    let plain = Plain::new();
+    create_secrets(&plain);
+    let read_all = |mut stream: TcpStream| {
+        let mut bytes = Vec::new();
+        stream.read_to_end(&mut bytes).unwrap();
+        bytes
+    };
+    let frozen = TcpListener::bind(plain.peer(1)).unwrap();
+    let _sender = start(&plain, 0, (Some("old"), None));
+    let greeting = read_all(frozen.accept().unwrap().0);
+    drop(frozen);
+
+    let _thawed = start(&plain, 1, (Some("old"), None));
+    let answer = eventually("the node answers the greeting", || {
+        let mut stream = TcpStream::connect(plain.peer(1)).ok()?;
+        stream.write_all(&greeting).unwrap();
+        stream.shutdown(Shutdown::Write).unwrap();
+        Some(String::from_utf8_lossy(&read_all(stream)).into_owned())
+    });
+    assert!(answer.contains("node-b") && !answer.contains("bad-secret"), "{answer:?}");
 }

@@ -121,6 +121,7 @@ async fn greet_there<S: StateMachine>(state: &State<S>, stream: TcpStream, to: u
     if let Some(proof) = state.peers.secrets.proof(&own, &theirs) {
         let given = expect(&mut reader, Kind::Proof).await?;
         if !state.peers.secrets.accepts(&own, &theirs, &given) {
+            refuse(&mut writer, &bad_secret(&own)).await;
             return Err(Failure::Refused(bad_secret(&theirs)));
         }
         frames.clear();
@@ -174,6 +175,8 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
         let given = match expect(&mut reader, Kind::Proof).await {
             // The other node has refused this one, with the reason.
             Err(Failure::Refused(refusal)) => return Err(Failure::Refused(refusal)),
+            // Such a node says so if the secrets differ. It has given up for another reason, such as a timeout.
+            Err(failure) if theirs.announces_secret() => return Err(failure),
             given => given,
         };
         if !given.is_ok_and(|given| state.peers.secrets.accepts(&own, &theirs, &given)) {
@@ -197,11 +200,11 @@ fn not_encrypted(error: &Error) -> Failure {
 const SECRET_CHANGE: &str =
     "To change the secret node by node, first set the new one as cluster.acceptedSecret on every node";
 
-fn bad_secret(theirs: &Hello) -> Refusal {
+fn bad_secret(node: &Hello) -> Refusal {
     let text = format!(
         "{} has no cluster secret or a different one; set the same cluster.clusterSecret on every node. \
          {SECRET_CHANGE}",
-        theirs.greeting.me.name
+        node.greeting.me.name
     );
     Refusal { code: "bad-secret", text }
 }

@@ -157,6 +157,13 @@ pub(crate) const HAS_TOKEN: &[u8] = b"codeq join token";
 /// accept any nonce. 96 random bits remain.
 const REQUIRES_PROOF: [u8; 4] = *b"auth";
 
+impl Hello {
+    /// Whether the sender says that it has a cluster secret. Releases before 0.5 never do.
+    pub(crate) fn announces_secret(&self) -> bool {
+        self.nonce.starts_with(&REQUIRES_PROOF)
+    }
+}
+
 /// The cluster secrets of a node.
 pub(crate) struct Secrets {
     /// The secret that the node proves. If it is set, the node requires a proof from every other node.
@@ -179,7 +186,7 @@ impl Secrets {
 
     /// The proof that this node sends. `None`: this connection has no proofs, in either direction.
     pub(crate) fn proof(&self, own: &Hello, theirs: &Hello) -> Option<[u8; 32]> {
-        let on_request = self.accepted.as_ref().filter(|_| theirs.nonce.starts_with(&REQUIRES_PROOF));
+        let on_request = self.accepted.as_ref().filter(|_| theirs.announces_secret());
         self.own.as_ref().or(on_request).map(|secret| proof(IS_PEER, secret, own, theirs))
     }
 
