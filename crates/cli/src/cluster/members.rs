@@ -74,6 +74,18 @@ struct Quorum {
     summary: String,
 }
 
+/// The fields of `/cluster/alarms` that are printed.
+#[derive(Deserialize)]
+struct Alarms {
+    alarms: Vec<Alarm>,
+}
+
+#[derive(Deserialize)]
+struct Alarm {
+    kind: String,
+    member: String,
+}
+
 /// Prints the members; with `--watch`, after each change.
 pub(crate) fn members(args: &MembersArgs) -> ExitCode {
     let mut last = String::new();
@@ -100,11 +112,12 @@ pub(crate) fn members(args: &MembersArgs) -> ExitCode {
 }
 
 fn render(args: &MembersArgs) -> Result<String, ExitCode> {
-    let response = match args.endpoint.get("/cluster/nodes") {
-        Ok(response) if response.status == 200 => response,
-        Ok(response) => return Err(report_refusal(&response)),
-        Err(error) => return Err(report_failure(&error)),
+    let get = |path| match args.endpoint.get(path) {
+        Ok(response) if response.status == 200 => Ok(response),
+        Ok(response) => Err(report_refusal(&response)),
+        Err(error) => Err(report_failure(&error)),
     };
+    let response = get("/cluster/nodes")?;
     if args.output == OutputFormat::Json {
         return Ok(response.body);
     }
@@ -117,7 +130,8 @@ fn render(args: &MembersArgs) -> Result<String, ExitCode> {
         return Ok(lines.join("\n"));
     }
     let nodes = parse_or_report::<Nodes>(&response).ok_or(ExitCode::FAILURE)?;
-    Ok(table(&nodes, args.output == OutputFormat::Wide))
+    let Alarms { alarms } = parse_or_report(&get("/cluster/alarms")?).ok_or(ExitCode::FAILURE)?;
+    Ok(table(&nodes, &alarms, args.output == OutputFormat::Wide))
 }
 
 #[derive(Args)]
@@ -160,7 +174,7 @@ fn versions(nodes: &[Member]) -> (String, bool) {
 }
 
 /// A table of the members, followed by the state of the cluster.
-fn table(nodes: &Nodes, wide: bool) -> String {
+fn table(nodes: &Nodes, alarms: &[Alarm], wide: bool) -> String {
     let mut headings =
         vec!["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Role", "Voter", "Term", "Lag", "Health"];
     if wide {
@@ -168,22 +182,23 @@ fn table(nodes: &Nodes, wide: bool) -> String {
     }
     headings.push("Message");
     let mut rows = vec![headings.into_iter().map(str::to_owned).collect()];
-    rows.extend(nodes.nodes.iter().map(|node| row(node, wide)));
+    rows.extend(nodes.nodes.iter().map(|node| row(node, alarms, wide)));
     let mut lines = columns(&rows);
     let quorum = &nodes.quorum;
+    let is_degraded = !alarms.is_empty() || nodes.nodes.iter().any(|node| !node.healthy);
     lines.push(match () {
         () if quorum.voters == 0 && nodes.cluster_id.is_some() => {
             "this member is starting and has not found the other members yet".into()
         }
         () if quorum.voters == 0 => "no cluster yet: run codeq join ADDRESS… to connect this node to others".into(),
         () if quorum.reachable < quorum.needed => format!("cluster unavailable: {}", quorum.summary),
-        () if nodes.nodes.iter().any(|node| !node.healthy) => format!("cluster degraded: {}", quorum.summary),
+        () if is_degraded => format!("cluster degraded: {}", quorum.summary),
         () => format!("cluster healthy: {}", quorum.summary),
     });
     lines.join("\n")
 }
 
-fn row(node: &Member, wide: bool) -> Vec<String> {
+fn row(node: &Member, alarms: &[Alarm], wide: bool) -> Vec<String> {
     let or_dash = |text: Option<String>| text.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".into());
     let number = |number: Option<u64>| or_dash(number.map(|number| number.to_string()));
     let is_role = ["leader", "follower", "learner", "unjoined"].contains(&node.status.as_str());
@@ -219,7 +234,10 @@ fn row(node: &Member, wide: bool) -> Vec<String> {
             or_dash(Some(led.join(","))),
         ]);
     }
-    cells.push(if node.healthy { String::new() } else { node.message.clone() });
+    let mut problems = Vec::from_iter((!node.healthy).then(|| node.message.clone()));
+    let raised = alarms.iter().filter(|alarm| alarm.member == node.name);
+    problems.extend(raised.map(|alarm| format!("alarm {}", alarm.kind)));
+    cells.push(problems.join("; "));
     cells
 }
 
@@ -246,7 +264,7 @@ mod tests {
                 "summary": "in words",
             },
         });
-        table(&serde_json::from_value(body).expect("it is what the route answers"), wide)
+        table(&serde_json::from_value(body).expect("it is what the route answers"), &[], wide)
     }
 
     /// Goal: every member has a line, even if its build is unknown. Different builds are detected.

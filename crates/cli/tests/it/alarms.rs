@@ -59,6 +59,12 @@ fn new_tasks_stop_only_when_a_majority_has_no_room() {
         });
         assert_eq!(complete(&addr, &claim(&addr, "mail")).status, 200, "claims and results go on");
     }
+    let members = eventually("the list has three healthy members, and names the alarms of two", || {
+        let members = run(&["member", "list", "--endpoints", &three.addr(0)], &[]).output;
+        let alarmed = members.lines().filter(|row| row.contains(" ok")).map(|row| row.contains("alarm space-low"));
+        alarmed.eq([false, true, true]).then_some(members)
+    });
+    assert!(members.contains("cluster degraded"), "{members}");
     (1..3).for_each(|place| restart(&three, &mut nodes, place, &room));
     for place in 0..3 {
         let addr = three.addr(place);
