@@ -8,6 +8,7 @@ import multiprocessing
 import re
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -16,6 +17,7 @@ from harness import Server
 
 from codeq import Codeq, OutcomeUnknown, Refused, Task, Unavailable
 from codeq.calls import Answer, Attempt, Missed
+from codeq.session import Session
 from codeq.testing import TestServer
 from codeq.transport import Transport
 
@@ -132,6 +134,22 @@ def test_threads_share_a_session() -> None:
     numbers = recorder.numbers()
     assert sorted(sequence for _, sequence, _ in numbers) == list(range(1, 402))
     assert numbers[-1] == (0, 401, 401)
+
+
+def test_threads_that_start_a_session_together_agree_on_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    together = threading.Barrier(4, timeout=60)
+
+    def start() -> Session:
+        together.wait()
+        return Session()
+
+    monkeypatch.setattr("codeq.session.Session", start)
+    monkeypatch.setattr("codeq.session.COUNT_MAX", 4)
+    recorder = Recorder()
+    for session in range(2):
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda number: recorder.app.create("a", number), range(4)))
+        assert sorted(key[:2] for key in recorder.numbers()[-4:]) == [(session, count) for count in range(1, 5)]
 
 
 def test_a_forked_process_has_its_own_session() -> None:

@@ -13,6 +13,7 @@ import os
 import secrets
 import threading
 import time
+from dataclasses import dataclass, field
 
 PREFIX = "codeq-session:"
 RANDOM_BITS = 32
@@ -82,17 +83,26 @@ class Keys:
             self._session.settle(self.unsettled.pop(place))
 
 
+@dataclass
+class _Link:
+    """A session and the successors that threads have proposed for it. The first proposal wins."""
+
+    session: Session | None
+    successors: list[_Link] = field(default_factory=list)
+
+
 class Sessions:
     """The current session of a list of endpoints."""
 
     def __init__(self) -> None:
         """The first session starts with the first creation."""
-        self._current: Session | None = None
+        self._current = _Link(None)
 
     def keys(self) -> Keys:
         """Returns the keys of one request, for a `with` block."""
-        session = self._current
-        if session is None or session.is_abandoned or session.process != os.getpid():
-            # No lock: it could be held during a fork. Threads that race here start a session each, which is harmless.
-            session = self._current = Session()
-        return Keys(session)
+        link = self._current
+        while link.session is None or link.session.is_abandoned or link.session.process != os.getpid():
+            # No lock: it could be held during a fork. Appending to a list is atomic.
+            link.successors.append(_Link(Session()))
+            link = self._current = link.successors[0]
+        return Keys(link.session)
