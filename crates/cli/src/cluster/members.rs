@@ -185,7 +185,9 @@ fn table(nodes: &Nodes, alarms: &[Alarm], wide: bool) -> String {
     rows.extend(nodes.nodes.iter().map(|node| row(node, alarms, wide)));
     let mut lines = columns(&rows);
     let quorum = &nodes.quorum;
-    let is_degraded = !alarms.is_empty() || nodes.nodes.iter().any(|node| !node.healthy);
+    // Scripts wait for "cluster healthy" between the nodes of an upgrade, when the versions must differ.
+    let has_fault = alarms.iter().any(|alarm| alarm.kind != "version-mix");
+    let is_degraded = has_fault || nodes.nodes.iter().any(|node| !node.healthy);
     lines.push(match () {
         () if quorum.voters == 0 && nodes.cluster_id.is_some() => {
             "this member is starting and has not found the other members yet".into()
@@ -256,7 +258,7 @@ mod tests {
         })
     }
 
-    fn printed(nodes: &[serde_json::Value], reachable: usize, wide: bool) -> String {
+    fn cluster(nodes: &[serde_json::Value], reachable: usize) -> Nodes {
         let body = serde_json::json!({
             "nodes": nodes, "leader": "node-b", "term": 8, "source": "local", "clusterId": null,
             "quorum": {
@@ -264,7 +266,19 @@ mod tests {
                 "summary": "in words",
             },
         });
-        table(&serde_json::from_value(body).expect("it is what the route answers"), &[], wide)
+        serde_json::from_value(body).expect("it is what the route answers")
+    }
+
+    fn printed(nodes: &[serde_json::Value], reachable: usize, wide: bool) -> String {
+        table(&cluster(nodes, reachable), &[], wide)
+    }
+
+    #[test]
+    fn an_upgrade_alone_does_not_degrade_the_cluster() {
+        let nodes = cluster(&[member("node-a", "follower", true), member("node-b", "leader", true)], 2);
+        let alarms = ["version-mix", "space-low"].map(|kind| Alarm { kind: kind.into(), member: "node-b".into() });
+        assert!(table(&nodes, &alarms[..1], false).ends_with("alarm version-mix\ncluster healthy: in words"));
+        assert!(table(&nodes, &alarms, false).ends_with("cluster degraded: in words"));
     }
 
     /// Goal: every member has a line, even if its build is unknown. Different builds are detected.
