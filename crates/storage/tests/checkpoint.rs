@@ -5,6 +5,7 @@ mod grown;
 mod look;
 mod lookup;
 mod support;
+mod views;
 
 use base::Index;
 use base::rng::SplitMix;

@@ -127,6 +127,22 @@ fn the_values_of_a_dropped_slice_are_deleted_also_after_a_restart() {
     assert_eq!(file.dump(), before);
 }
 
+/// Goal: a dump works with more slices than SQLite combines in one query.
+#[test]
+fn the_dump_of_many_slices_has_each_value_once() {
+    let (mut moved, mut copied) = (File::new(), File::new());
+    let slices_and_keys = || (1..=600).zip((1..=600).rev());
+    moved.commit(|changes| (1..=600).for_each(|key| changes.put(0, 0, key, |row| row.text("text"))));
+    moved.commit(|changes| {
+        slices_and_keys().for_each(|(slice, key)| changes.put(1, slice, key, |row| row.value(Value::Stored(0))));
+        (1..=600).for_each(|key| changes.delete(0, 0, key));
+    });
+    copied.commit(|changes| {
+        slices_and_keys().for_each(|(slice, key)| changes.put(1, slice, key, |row| row.text("text")))
+    });
+    assert_eq!((moved.count("bodies"), moved.dump()), (600, copied.dump()));
+}
+
 #[test]
 fn damage_of_a_value_fails_its_reads_but_no_start() {
     let mut file = File::with_moved(2, "text");

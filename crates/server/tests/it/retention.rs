@@ -1,5 +1,5 @@
-//! The retention of a starting leader applies before it deletes anything. Each test lets tasks of every kind end, and
-//! reads them eight days later, when the stored retention is over.
+//! Retention on a shifted clock. The retention of a starting leader applies before it deletes anything, and idempotency
+//! keys keep their tasks beyond it.
 
 use std::path::Path;
 
@@ -10,6 +10,7 @@ use queue::policy::Retention;
 use serde_json::json;
 
 use crate::client::Client;
+use crate::operator::look_into;
 use crate::server::{Running, settings_in};
 
 const DAY: u64 = 24 * 3600;
@@ -79,6 +80,39 @@ async fn a_restore_keeps_the_retention_of_the_leader() {
     let path = format!("/cluster/snapshot?confirm={}", cluster.as_str().expect("the cluster has an id"));
     server.client().send("PUT", &path, Some(&backup)).await.expect(200);
     assert_eq!(statuses(&server.client(), &ids).await, [200; 4]);
+    server.stop().await;
+}
+
+/// Goal: keys that outlast a short retention hold more slices than SQLite combines in one query. The server still
+/// writes checkpoints and backups, starts again, and finds the task of each key.
+#[tokio::test]
+async fn keys_can_hold_more_than_500_slices() {
+    const SLICES: u32 = 510;
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut settings = settings_in(directory.path());
+    settings.node.clock = cluster::Clock::manual();
+    settings.policy.retention.completed = Millis::from_secs(30 * 60);
+    let task = |number: u32| json!({"command": "mail", "payload": 1, "idempotencyKey": number.to_string()});
+    let server = Running::start(settings.clone()).await;
+    let client = server.client();
+    let mut ids = Vec::new();
+    for number in 0..SLICES {
+        let id = client.create(task(number)).await;
+        client.post("/tasks/claim", json!({"commands": ["mail"]})).await.expect(200);
+        client.post(&format!("/tasks/{id}/result"), json!({"status": "COMPLETED"})).await.expect(200);
+        ids.push(id);
+        settings.node.clock.advance(Millis::from_secs(120));
+    }
+    server.stop().await;
+
+    let file = directory.path().join("shard-0.sqlite");
+    let counts = "SELECT (SELECT count(*) FROM slices), count(DISTINCT id) FROM tasks";
+    assert_eq!(look_into(&file).query_row(counts, [], |row| row.try_into()), Ok((SLICES, SLICES)));
+    let server = Running::start(settings).await;
+    for number in [0, SLICES - 1] {
+        assert_eq!(server.client().create(task(number)).await, ids[number as usize]);
+    }
+    assert_eq!(server.client().get("/cluster/snapshot").await.status, 200);
     server.stop().await;
 }
 

@@ -3,7 +3,7 @@
 //! An image needs no disk space and contains no deleted data. It is computed anew for each pass, always with the same
 //! bytes: once for its layout, once for its SHA-256, and once for each reader. Every pass verifies every row.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -11,8 +11,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use base::rows::{Change, Changes, Index as RowIndex, TableId};
+use rusqlite::Connection;
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, OptionalExtension};
 
 use crate::StorageError;
 use crate::checkpoint::Counted;
@@ -80,7 +80,7 @@ impl Source for Image {
 
     fn counts(&self) -> Result<Vec<Counted>, StorageError> {
         let pin = &self.content.pin;
-        pin.read(|connection| counts(connection, &pin.schema).map_err(error(&pin.path, "read")))
+        pin.read(|connection| counts(connection, &pin.schema, &pin.tables).map_err(error(&pin.path, "read")))
     }
 }
 
@@ -280,18 +280,23 @@ impl Writer<'_, '_> {
     /// Writes the definitions of these tables, indexes and views. Returns the root.
     fn write_catalog(&mut self, roots: &[(String, u32)]) -> Result<u32, StorageError> {
         let failed = error(&self.content.pin.path, "copy");
-        let sql = "SELECT type, name, tbl_name, ?2, sql FROM sqlite_master WHERE name = ?1";
+        // The catalog has no index of names, so a search for each name would take quadratic time.
+        let sql = "SELECT name, rowid FROM sqlite_master WHERE type != 'trigger'";
+        let mut names = self.connection.prepare(sql).map_err(&failed)?;
+        let rows = names.query_map([], |row| row.try_into()).map_err(&failed)?;
+        let row_ids: BTreeMap<String, i64> = rows.collect::<Result<_, _>>().map_err(&failed)?;
+        let sql = "SELECT type, name, tbl_name, ?2, sql FROM sqlite_master WHERE rowid = ?1";
         let mut statement = self.connection.prepare(sql).map_err(&failed)?;
         let mut tree = Tree::new(Kind::Table);
         for (key, (name, root)) in (1..).zip(roots) {
-            let found = statement.query_row((name, root), |row| {
+            // Only a view can be missing. Opening the file creates it.
+            let Some(row_id) = row_ids.get(name) else { continue };
+            let read = statement.query_row((row_id, root), |row| {
                 self.record.set(values(row));
                 Ok(())
             });
-            // Only a view can be missing. Opening the file creates it.
-            if found.optional().map_err(&failed)?.is_some() {
-                tree.push(key, &self.record, self.pages)?;
-            }
+            read.map_err(&failed)?;
+            tree.push(key, &self.record, self.pages)?;
         }
         tree.finish(self.pages)
     }

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use base::rows::{Row, RowWriter, Schema, TableId, Value};
+use rusqlite::Connection;
 
 use super::{SqliteCheckpoint, error, name};
 use crate::StorageError;
@@ -77,16 +78,29 @@ impl InPlace {
         format!("DELETE FROM {} WHERE key = ({} AND key = ?)", self.name(self.source), self.owners(slice))
     }
 
-    /// Returns the SQL condition for the rows of `table` that a file would have if values were copied.
-    pub(super) fn visible(&self, table: TableId, tables: &BTreeSet<(TableId, u32)>) -> String {
-        if table != self.source {
-            return u8::from(table != self.orphans).to_string();
+    /// Returns the keys of the rows of `table` that a file would not have if values were copied, in ascending order.
+    pub(super) fn hidden_keys(
+        &self,
+        connection: &Connection,
+        table: TableId,
+        tables: &BTreeSet<(TableId, u32)>,
+    ) -> rusqlite::Result<Vec<i64>> {
+        let mut keys = Vec::new();
+        if table != self.source && table != self.orphans {
+            return Ok(keys);
         }
-        let keys = tables.iter().filter_map(|&(table, slice)| match InPlace::of_owner(&self.schema, table) {
-            Some(_) => Some(self.owners(&name(&self.schema, table, slice))),
-            None => (table == self.orphans).then(|| format!("SELECT key FROM {}", self.name(table))),
-        });
-        format!("key NOT IN ({})", keys.collect::<Vec<_>>().join(" UNION ALL "))
+        for &(other, slice) in tables {
+            let sql = match InPlace::of_owner(&self.schema, other) {
+                Some(_) if table == self.source => self.owners(&name(&self.schema, other, slice)),
+                None if other == self.orphans => format!("SELECT key FROM {}", self.name(other)),
+                _ => continue,
+            };
+            for key in connection.prepare(&sql)?.query_map([], |row| row.get(0))? {
+                keys.push(key?);
+            }
+        }
+        keys.sort_unstable();
+        Ok(keys)
     }
 }
 

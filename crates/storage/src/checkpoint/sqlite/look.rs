@@ -1,7 +1,7 @@
 //! Reads a checkpoint file without changing it, for an operator or before a restore. The file's server may run
 //! meanwhile.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,6 +18,7 @@ use crate::StorageError;
 use crate::checkpoint::Meta;
 use crate::checkpoint::sqlite::in_place::{InPlace, value_at};
 use crate::checkpoint::sqlite::verify::verify;
+use crate::checkpoint::sqlite::views::selects;
 use crate::checkpoint::sqlite::{Rows, check_tables, checksum, error, name, open_read_only, read_meta, read_row};
 use crate::connection::open_for_writing;
 
@@ -80,7 +81,7 @@ impl CheckpointFile {
     /// # Errors
     /// The file cannot be read.
     pub fn counts(&self) -> Result<Vec<Counted>, StorageError> {
-        counts(&self.connection, &self.schema).map_err(error(&self.path, "read"))
+        counts(&self.connection, &self.schema, &self.tables).map_err(error(&self.path, "read"))
     }
 
     /// Runs SQLite's integrity check, and verifies the checksum of every row.
@@ -111,16 +112,22 @@ impl CheckpointFile {
         line(&format!("-- applied index {}, term {}", self.meta.index, self.meta.term));
         let mut text = String::new();
         for (id, slice, table) in self.each_table() {
-            let visible = InPlace::of(&self.schema).map_or("1".into(), |in_place| in_place.visible(id, &self.tables));
-            let sql = format!("SELECT * FROM {table} WHERE {visible} ORDER BY key");
+            let hidden = match InPlace::of(&self.schema) {
+                Some(in_place) => in_place.hidden_keys(&self.connection, id, &self.tables).map_err(&failed)?,
+                None => Vec::new(),
+            };
+            let sql = format!("SELECT * FROM {table} ORDER BY key");
             let place = InPlace::of_owner(&self.schema, id).map(|(_, place)| place);
             let mut statement = self.connection.prepare(&sql).map_err(&failed)?;
             let columns = statement.column_count();
             let mut rows = statement.query([]).map_err(&failed)?;
             while let Some(row) = rows.next().map_err(&failed)? {
+                let key = row.get(0).map_err(&failed)?;
+                if hidden.binary_search(&key).is_ok() {
+                    continue;
+                }
                 let values = (0..columns).map(|column| row.get_ref(column));
                 let mut values: Vec<_> = values.collect::<Result<_, _>>().map_err(&failed)?;
-                let key = row.get(0).map_err(&failed)?;
                 // A damaged row is written as it is.
                 let whole = place.filter(|place| values[place + 1] == ValueRef::Null).and_then(|place| {
                     Some((place, read_row(&self.connection, &self.path, &self.schema, id, slice, key).ok()??))
@@ -169,22 +176,28 @@ impl RowSource for CheckpointFile {
 }
 
 /// See [`CheckpointFile::counts`].
-pub(super) fn counts(connection: &Connection, schema: &Schema) -> rusqlite::Result<Vec<Counted>> {
-    if !schema.views.iter().any(|view| view.name == "counts") {
-        return Ok(Vec::new());
+pub(super) fn counts(
+    connection: &Connection,
+    schema: &Schema,
+    tables: &BTreeSet<(TableId, u32)>,
+) -> rusqlite::Result<Vec<Counted>> {
+    let Some(view) = schema.views.iter().find(|view| view.name == "counts") else { return Ok(Vec::new()) };
+    let mut sums: BTreeMap<Vec<(String, String)>, u64> = BTreeMap::new();
+    for sql in selects(view, schema, tables) {
+        let mut statement = connection.prepare(&sql)?;
+        let mut names: Vec<String> = statement.column_names().map(str::to_owned).collect();
+        names.pop();
+        let mut rows = statement.query([])?;
+        while let Some(row) = rows.next()? {
+            let value = |(place, name): (usize, &String)| Ok((name.clone(), row.get::<_, String>(place)?));
+            let of = names.iter().enumerate().map(value).collect::<rusqlite::Result<_>>()?;
+            *sums.entry(of).or_default() += row.get::<_, i64>(names.len())? as u64;
+            if sums.len() > COUNTED_MAX {
+                sums.pop_last();
+            }
+        }
     }
-    let columns = connection.prepare("SELECT * FROM counts")?;
-    let mut names: Vec<String> = columns.column_names().map(str::to_owned).collect();
-    let number = names.pop().unwrap_or_default();
-    let of = names.join(", ");
-    let sql = format!("SELECT {of}, sum({number}) FROM counts GROUP BY {of} ORDER BY {of} LIMIT {COUNTED_MAX}");
-    let mut statement = connection.prepare(&sql)?;
-    let counted = statement.query_map([], |row| {
-        let value = |(place, name): (usize, &String)| Ok((name.clone(), row.get::<_, String>(place)?));
-        let of = names.iter().enumerate().map(value).collect::<rusqlite::Result<_>>()?;
-        Ok(Counted { of, number: row.get::<_, i64>(names.len())? as u64 })
-    })?;
-    counted.collect()
+    Ok(sums.into_iter().map(|(of, number)| Counted { of, number }).collect())
 }
 
 /// Copies the view of the transaction of `source` to an empty file. The copy is not synced.

@@ -39,6 +39,7 @@ mod scrub;
 mod snapshot;
 mod terms;
 mod verify;
+mod views;
 mod write;
 
 use std::cell::{Cell, RefCell};
@@ -76,6 +77,7 @@ pub use salvage::{DroppedRow, drop_damaged_rows};
 pub(super) use snapshot::StagedFile;
 use snapshot::{SqliteSnapshots, Temporary};
 pub use verify::verify_file;
+use views::make_views;
 
 /// The highest format that this program reads.
 const FORMAT_MAX: i64 = 4;
@@ -104,6 +106,8 @@ pub struct SqliteCheckpoint {
     /// The existing tables with their slices. The slice is 0 for a table that is not sliced.
     tables: BTreeSet<(TableId, u32)>,
     in_transaction: bool,
+    /// This transaction has added or dropped a slice.
+    views_are_stale: bool,
     /// The keys of the rows that have got an [owner](in_place) in this transaction.
     owned: RefCell<BTreeSet<i64>>,
     /// SQLite's log may hold records of an earlier process that were not rewritten yet.
@@ -210,6 +214,7 @@ impl SqliteCheckpoint {
             schema,
             tables: BTreeSet::new(),
             in_transaction: false,
+            views_are_stale: false,
             owned: RefCell::default(),
             log_is_found,
             replacing,
@@ -284,6 +289,10 @@ impl SqliteCheckpoint {
         let path = self.path.clone();
         let failed = error(&path, "write");
         self.begin()?;
+        if self.views_are_stale {
+            make_views(&self.connection, &self.schema, &self.tables).map_err(&failed)?;
+            self.views_are_stale = false;
+        }
         let values =
             params![meta.index.0 as i64, meta.term.0 as i64, meta.configuration, i64::from(meta_checksum(meta))];
         self.connection.execute("INSERT OR REPLACE INTO checkpoint VALUES (0, ?, ?, ?, ?)", values).map_err(&failed)?;
@@ -355,7 +364,7 @@ impl SqliteCheckpoint {
         if self.tables.insert((table, slice)) {
             self.connection.execute_batch(&create_table(&self.schema, table, slice))?;
             make_indexes(&self.connection, &self.schema, table, slice)?;
-            make_views(&self.connection, &self.schema, &self.tables)?;
+            self.views_are_stale = true;
         }
         Ok(())
     }
@@ -366,7 +375,7 @@ impl SqliteCheckpoint {
         }
         // Cached statements would lock the table.
         self.connection.flush_prepared_statement_cache();
-        make_views(&self.connection, &self.schema, &self.tables)?;
+        self.views_are_stale = true;
         self.connection.execute_batch(&format!("DROP TABLE {}", name(&self.schema, table, slice)))
     }
 }
@@ -845,23 +854,4 @@ fn existing(connection: &Connection, schema: &Schema) -> rusqlite::Result<BTreeS
         }
     };
     Ok(names.iter().filter_map(table).collect())
-}
-
-/// Creates the views of the schema over the existing tables, and replaces views that differ.
-fn make_views(connection: &Connection, schema: &Schema, tables: &BTreeSet<(TableId, u32)>) -> rusqlite::Result<()> {
-    for view in schema.views {
-        let parts: Vec<String> = view
-            .over
-            .iter()
-            .flat_map(|table| tables.range((*table, 0)..=(*table, u32::MAX)))
-            .map(|(table, slice)| view.select.replace("{table}", &name(schema, *table, *slice)))
-            .collect();
-        let sql = format!("CREATE VIEW {} AS {}", view.name, parts.join(" UNION ALL "));
-        let present = "SELECT count(*) FROM sqlite_master WHERE name = ? AND sql = ?";
-        let present: i64 = connection.query_row(present, [view.name, &sql], |row| row.get(0))?;
-        if present == 0 {
-            connection.execute_batch(&format!("DROP VIEW IF EXISTS {}; {sql}", view.name))?;
-        }
-    }
-    Ok(())
 }

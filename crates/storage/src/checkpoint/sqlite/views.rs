@@ -1,0 +1,49 @@
+//! The views of a checkpoint file, which combine the slices of its tables for operators.
+//!
+//! The server only defines the views. It reads one table at a time, so that SQLite's limits on the size of a query
+//! cannot fail a checkpoint, a backup or a recovery.
+
+use std::collections::BTreeSet;
+
+use base::rows::{Schema, TableId, View};
+use rusqlite::Connection;
+
+use crate::checkpoint::sqlite::name;
+
+/// SQLite's default limit for the terms of a compound `SELECT`. Raising it in this program would not help: an
+/// operator's `sqlite3` refuses the whole file if one view exceeds its own limit.
+const TERMS_MAX: usize = 500;
+
+/// Creates the views of the schema over the existing tables, and replaces views that differ.
+pub(super) fn make_views(
+    connection: &Connection,
+    schema: &Schema,
+    tables: &BTreeSet<(TableId, u32)>,
+) -> rusqlite::Result<()> {
+    for view in schema.views {
+        let selects = selects(view, schema, tables);
+        // SQL has no union of zero tables.
+        let sql = (!selects.is_empty()).then(|| format!("CREATE VIEW {} AS {}", view.name, union_all(selects)));
+        let mut current = connection.prepare("SELECT 1 FROM sqlite_master WHERE name = ? AND sql = ?")?;
+        if !current.exists((view.name, &sql))? {
+            connection.execute_batch(&format!("DROP VIEW IF EXISTS {}; {}", view.name, sql.unwrap_or_default()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the `SELECT` of a view for each of its existing tables.
+pub(super) fn selects(view: &View, schema: &Schema, tables: &BTreeSet<(TableId, u32)>) -> Vec<String> {
+    let slices = view.over.iter().flat_map(|table| tables.range((*table, 0)..=(*table, u32::MAX)));
+    slices.map(|(table, slice)| view.select.replace("{table}", &name(schema, *table, *slice))).collect()
+}
+
+/// Combines any number of `SELECT` statements, in nested groups of at most [`TERMS_MAX`].
+fn union_all(mut selects: Vec<String>) -> String {
+    // `LIMIT -1` limits nothing, but keeps SQLite from merging the groups into one list, which it compiles recursively.
+    let subquery = |group: &[String]| format!("SELECT * FROM ({} LIMIT -1)", group.join(" UNION ALL "));
+    while selects.len() > TERMS_MAX {
+        selects = selects.chunks(TERMS_MAX).map(subquery).collect();
+    }
+    selects.join(" UNION ALL ")
+}
