@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"slices"
 	"strconv"
@@ -98,6 +99,9 @@ func allPages[T any](read func(Paging) (*Page[T], error)) func(yield func(T, err
 }
 
 // A Filter selects tasks. A task must match all fields that are set.
+//
+// If Queues, States or IDs is empty but not nil, the filter selects no task, and the client logs a warning. A nil slice
+// is no condition, so collect the results of a search in a slice that starts as []string{}.
 type Filter struct {
 	Queues []string
 	// States does not apply to dead letters, except to their groups.
@@ -142,8 +146,15 @@ func (f *Filter) query() query {
 			parameters[name] = []string{at.UTC().Format(time.RFC3339Nano)}
 		}
 	}
+	if isEmptyList(f.Queues) || isEmptyList(f.States) || isEmptyList(f.IDs) {
+		slog.Warn("a filter selects no task, because its Queues, States or IDs is empty and not nil")
+		// A URL cannot contain an empty list, and servers up to 0.5.0 ignore one in a body. No task meets this condition.
+		parameters["createdBefore"] = []string{"1970-01-01T00:00:00Z"}
+	}
 	return parameters
 }
+
+func isEmptyList[T any](list []T) bool { return list != nil && len(list) == 0 }
 
 // pairTexts returns "name:value" for each pair.
 func pairTexts(pairs map[string]string) []string {

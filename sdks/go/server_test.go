@@ -216,6 +216,23 @@ func TestDeadLettersAndLists(t *testing.T) {
 	expect(t, "empty queue name is refused", errors.Is(err, codeq.InvalidArgument), true)
 }
 
+func TestAnEmptyListSelectsNoTask(t *testing.T) {
+	client, queue := realServer(t)
+	ctx, queues := context.Background(), []string{queue}
+	id := must(client.Create(ctx, queue, nil)).ID
+	for _, filter := range []codeq.Filter{
+		{Queues: queues, IDs: []string{}, CreatedBefore: time.Now().Add(time.Hour)},
+		{Queues: queues, States: []codeq.State{}},
+	} {
+		expect(t, "listed", len(must(client.Tasks(ctx, filter, codeq.Paging{})).Items), 0)
+		expect(t, "cancelled", finished(client, must(client.CancelTasks(ctx, codeq.Bulk{Filter: filter}))).Changed, 0)
+	}
+	noQueues := codeq.Filter{Queues: []string{}, IDs: []string{id}}
+	expect(t, "purged", finished(client, must(client.PurgeQueue(ctx, queue, codeq.Bulk{Filter: noQueues}))).Changed, 0)
+	all := codeq.Filter{Queues: queues, IDs: nil, Labels: map[string]string{}}
+	expect(t, "with nil", finished(client, must(client.CancelTasks(ctx, codeq.Bulk{Filter: all}))).Changed, 1)
+}
+
 func TestArtifactsAndTrace(t *testing.T) {
 	client, queue := realServer(t)
 	const traceID = "0af7651916cd43dd8448eb211c80319c"
