@@ -494,7 +494,7 @@ export interface components {
     CancelMany: {
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description Selects the tasks by at least one parameter of `GET /tasks`. A list stands for a repeated parameter. */
+      /** @description Selects the tasks by at least one parameter of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
         [key: string]: unknown;
       } | null;
@@ -2163,7 +2163,7 @@ export interface components {
       confirm?: string | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter. */
+      /** @description Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
         [key: string]: unknown;
       } | null;
@@ -2176,7 +2176,7 @@ export interface components {
       confirm?: string | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. */
+      /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
         [key: string]: unknown;
       } | null;
@@ -2582,7 +2582,7 @@ export interface components {
       delaySeconds?: number | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. Only `POST /tasks/retry` accepts `state` and `status`, in place of `states`. */
+      /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. Only `POST /tasks/retry` accepts `state` and `status`, in place of `states`. */
       filter?: {
         [key: string]: unknown;
       } | null;

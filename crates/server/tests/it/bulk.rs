@@ -191,6 +191,50 @@ async fn tasks_are_cancelled_by_filter() {
     server.stop().await;
 }
 
+/// Goal: a script whose search has found nothing changes no task on any route, and gets a warning.
+#[tokio::test]
+async fn an_empty_list_selects_no_task() {
+    let server = Running::open().await;
+    let client = server.client();
+    dead(&client, "mail", 2).await;
+    client.create(json!({"command": "mail", "payload": {}})).await;
+    for (path, mut body) in [
+        ("/dlq/purge", json!({"confirm": "purge"})),
+        ("/dlq/redrive", json!({})),
+        ("/tasks/retry", json!({})),
+        ("/tasks/retry", json!({"states": ["DEAD"]})),
+        ("/tasks/cancel", json!({})),
+        ("/tasks/cancel", json!({"filter": {"command": "mail"}})),
+        ("/queues/mail/purge", json!({"confirm": "mail"})),
+    ] {
+        let others = body["filter"].clone();
+        for name in ["ids", "command", "state", "status", "workerId", "fingerprint", "misspelled"] {
+            body["filter"] = others.clone();
+            body["filter"][name] = json!([]);
+            let begun = client.post(path, body.clone()).await.expect(202);
+            let done = ended(&client, &begun).await;
+            assert_eq!((text(&done, "state"), numbers(&done)), ("SUCCEEDED", [0, 0, 0]), "{path} {body}");
+            let detail = format!("{name:?} is an empty list, so the operation selects no task");
+            assert_eq!(begun["warnings"], json!([{"field": "filter", "detail": detail}]), "{path} {body}");
+        }
+    }
+    assert_eq!(client.depths("mail").await, [1, 0, 0, 2]);
+    server.stop().await;
+}
+
+/// Goal: `null`, and an empty list of values that a task must all have, exclude no task.
+#[tokio::test]
+async fn null_and_empty_labels_are_no_conditions() {
+    let server = Running::open().await;
+    let client = server.client();
+    dead(&client, "mail", 2).await;
+    let filter = json!({"ids": null, "label": [], "payload_field": []});
+    client.post("/tasks/cancel", json!({"filter": filter})).await.expect(400);
+    let begun = client.post("/dlq/purge", json!({"filter": filter, "confirm": "purge"})).await.expect(202);
+    assert_eq!((numbers(&ended(&client, &begun).await), begun.get("warnings")), ([2, 2, 0], None));
+    server.stop().await;
+}
+
 /// Goal: only administrators see operations, and an error names the invalid field.
 #[tokio::test]
 async fn operations_are_for_administrators() {

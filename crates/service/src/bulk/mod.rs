@@ -1,6 +1,7 @@
 //! Operations on many tasks. A client starts one; the leader of each shard runs its part in the background.
 
 mod cleanup;
+mod conditions;
 mod held;
 mod parts;
 pub mod request;

@@ -1,12 +1,13 @@
 //! Reads the request of an operation on many tasks. The leader reads the stored request again to run it.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use api::json::{Object, Text};
 use api::v1::resources::{CancelMany, Lenient, PurgeDead, PurgeQueue, RedriveMany};
-use api::{ApiResult, Code, Problem, names};
+use api::{ApiResult, Code, Problem};
 use base::Millis;
 use config::settings::Names;
 use queue::bulk::steps::Plan;
@@ -16,6 +17,7 @@ use queue::version::{ALWAYS, V0_5, Version, WIDE_FILTER_SINCE};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use crate::bulk::conditions::{Conditions, exclude_all_tasks};
 use crate::error::invalid_body;
 use crate::filter::FilterBuilder;
 use crate::tasks::{clears_saved, keeps_attempts};
@@ -38,6 +40,8 @@ pub(super) struct Request {
     pub(super) takes_all: bool,
     /// The first version that understands the request. Any member can become the leader that runs it.
     pub(super) since: Version,
+    /// The name of a condition with an empty list, because of which the request selects no task.
+    pub(super) empty_list: Option<String>,
 }
 
 /// Upper limits for requests.
@@ -84,6 +88,18 @@ impl Request {
             BulkKind::QueuePurge => scope.purge_queue(fields_of(&json)?),
             BulkKind::Cancel => scope.cancel(fields_of(&json)?),
         }
+    }
+
+    /// Returns the text to store with the operation. `json` is the text from which this request was read.
+    pub(super) fn to_store<'a>(&self, json: &'a [u8]) -> ApiResult<Cow<'a, [u8]>> {
+        if self.empty_list.is_none() {
+            return Ok(json.into());
+        }
+        let mut request = parse_object(json)?;
+        // The filter is the only object in a valid request, however its name is spelled.
+        let fields = request.as_object_mut().into_iter().flat_map(Map::values_mut);
+        fields.filter_map(Value::as_object_mut).for_each(exclude_all_tasks);
+        Ok(request.to_string().into_bytes().into())
     }
 }
 
@@ -156,13 +172,16 @@ impl Scope<'_> {
     fn request(&self, filter: Field<Map<String, Value>>, rate: Field<u64>, dry_run: Field<bool>) -> ApiResult<Request> {
         let dry_run = flag("dryRun", dry_run)?;
         let rate = number("ratePerSecond", rate, 1..=self.bounds.rate_max)?;
-        let conditions = conditions_of(typed("filter", filter, "filter must be an object")?.unwrap_or_default())?;
+        let conditions = Conditions::read(typed("filter", filter, "filter must be an object")?.unwrap_or_default())?;
         self.check_conditions(&conditions)?;
         let mut filter = FilterBuilder::new(self.tenant, self.bounds.names);
-        conditions.iter().try_for_each(|(name, value)| filter.add(name, value))?;
+        conditions.pairs.iter().try_for_each(|(name, value)| filter.add(name, value))?;
         self.command.iter().try_for_each(|command| filter.add("command", command))?;
         let mut filter = filter.finish()?;
         filter.states.retain(|state| self.kind.states().contains(state));
+        if conditions.empty_list.is_some() {
+            filter.ids = Some(BTreeSet::new());
+        }
         let is_new = filter.batch.is_some() || filter.key.is_some() || filter.instance.is_some();
         let since = if is_new || !filter.payload.is_empty() { WIDE_FILTER_SINCE } else { ALWAYS };
         let plan = Plan {
@@ -178,7 +197,8 @@ impl Scope<'_> {
             dry_run,
             is_checked: true,
         };
-        Ok(Request { plan, takes_all: conditions.iter().all(|(name, _)| name == "command"), since })
+        let takes_all = conditions.empty_list.is_none() && conditions.names().all(|name| name == "command");
+        Ok(Request { plan, takes_all, since, empty_list: conditions.empty_list })
     }
 
     fn default_rate(&self) -> u64 {
@@ -188,18 +208,17 @@ impl Scope<'_> {
         }
     }
 
-    fn check_conditions(&self, conditions: &[(String, String)]) -> ApiResult<()> {
+    fn check_conditions(&self, conditions: &Conditions) -> ApiResult<()> {
         let refused = |field: &str, detail: &str| Err(Box::new(Problem::new(Code::InvalidFilter, detail).field(field)));
-        let names = || conditions.iter().map(|(name, _)| name.as_str());
-        if self.kind == BulkKind::Cancel && conditions.is_empty() {
+        if self.kind == BulkKind::Cancel && conditions.pairs.is_empty() && conditions.empty_list.is_none() {
             return refused("filter", "filter requires at least one condition, such as command or ids");
         }
         if self.kind != BulkKind::Cancel
-            && let Some(name) = names().find(|name| matches!(*name, "state" | "status"))
+            && let Some(name) = conditions.names().find(|name| matches!(*name, "state" | "status"))
         {
             return refused(name, "this route does not support a filter by state");
         }
-        if self.command.is_some() && names().any(|name| name == "command") {
+        if self.command.is_some() && conditions.names().any(|name| name == "command") {
             return refused("command", "the path already contains the queue; remove command from filter");
         }
         Ok(())
@@ -233,15 +252,19 @@ pub fn redrive_of_batch(id: &str, json: &[u8]) -> ApiResult<Vec<u8>> {
 pub fn redrive_of_tasks(json: &[u8]) -> ApiResult<Vec<u8>> {
     let mut request = parse_object(json)?;
     let take = |name: &str| request.get_mut("filter")?.as_object_mut()?.remove_entry(name);
-    let conditions = conditions_of(["state", "status"].into_iter().filter_map(take).collect())?;
-    if !conditions.is_empty() {
+    let conditions = Conditions::read(["state", "status"].into_iter().filter_map(take).collect())?;
+    if let Some(name) = &conditions.empty_list {
+        // `states` cannot be empty, so this condition stays in the filter.
+        request["filter"][name] = Value::Array(Vec::new());
+    }
+    if !conditions.pairs.is_empty() {
         if !request["states"].is_null() {
             return Err(bad("states", "filter already selects states; remove states"));
         }
         let mut filter = FilterBuilder::new(&Arc::default(), Names::Any);
-        conditions.iter().try_for_each(|(name, value)| filter.add(name, value))?;
+        conditions.pairs.iter().try_for_each(|(name, value)| filter.add(name, value))?;
         // The status PENDING includes ready tasks, which need no retry.
-        let names_state = conditions.iter().any(|(name, _)| name == "state");
+        let names_state = conditions.names().any(|name| name == "state");
         let states = filter.finish()?.states.into_iter().filter(|state| names_state || *state != State::Ready);
         request["states"] = states.map(State::name).collect();
     }
@@ -263,7 +286,11 @@ fn parse_object(json: &[u8]) -> ApiResult<Value> {
     }
     let is_blank = json.iter().all(u8::is_ascii_whitespace);
     let object: Option<Map<_, _>> = if is_blank { None } else { serde_json::from_slice(json).map_err(malformed)? };
-    Ok(Value::Object(object.unwrap_or_default()))
+    // Names have any letter case. A route that adds to the filter must find it, or it would replace the conditions.
+    let named = |(name, value): (String, Value)| {
+        (if name.eq_ignore_ascii_case("filter") { "filter".into() } else { name }, value)
+    };
+    Ok(Value::Object(object.into_iter().flatten().map(named).collect()))
 }
 
 fn fields_of<'a, T: Deserialize<'a>>(object: &'a Value) -> ApiResult<T> {
@@ -289,32 +316,6 @@ fn check_confirmed(plan: &Plan, confirm: Field<String>, word: &str) -> ApiResult
     }
     let detail = format!("to delete the tasks permanently, set confirm to {word:?}");
     Err(Box::new(Problem::new(Code::ConfirmationRequired, detail).field("confirm")))
-}
-
-/// Returns the conditions of `filter` as names with values. A list repeats its name.
-fn conditions_of(filter: Map<String, Value>) -> ApiResult<Vec<(String, String)>> {
-    let mut conditions = Vec::new();
-    for (name, value) in filter {
-        let name = names::camel_case(&name).into_owned();
-        let values = match value {
-            Value::Array(values) => values,
-            Value::Null => Vec::new(),
-            value => vec![value],
-        };
-        for value in values {
-            let text = match value {
-                Value::String(text) => text,
-                Value::Number(number) => number.to_string(),
-                _ => {
-                    let name: String = name.chars().take(80).collect();
-                    let detail = "a condition must be a string, a number, or a list of them";
-                    return Err(Box::new(Problem::new(Code::InvalidFilter, detail).field(name)));
-                }
-            };
-            conditions.push((name.clone(), text));
-        }
-    }
-    Ok(conditions)
 }
 
 fn typed<T>(name: &str, field: Field<T>, detail: &str) -> ApiResult<Option<T>> {
@@ -393,6 +394,24 @@ mod tests {
         ] {
             assert_eq!(retry(json), expected, "{json}");
         }
+    }
+
+    /// Goal: an empty list selects nothing whichever release has stored the request, and whichever runs it.
+    #[test]
+    fn an_empty_list_selects_nothing_during_an_upgrade() {
+        let json = r#"{"Filter": {"ids": [], "created_before": "2100-01-01T00:00:00Z"}}"#;
+        let request = read(BulkKind::DeadRedrive, None, json).expect("it is valid");
+        assert_eq!(request.plan.filter.ids, Some(BTreeSet::new()));
+        let stored = request.to_store(json.as_bytes()).expect("it is valid");
+        let as_older_releases_read_it = String::from_utf8_lossy(&stored).replace("[]", "null");
+        let older = read(BulkKind::DeadRedrive, None, &as_older_releases_read_it).expect("it is valid");
+        assert!(older.plan.filter.created.is_some_and(|range| range.is_empty()), "{as_older_releases_read_it}");
+    }
+
+    #[test]
+    fn the_redrive_of_a_batch_keeps_its_filter_in_any_letter_case() {
+        let json = redrive_of_batch("b", br#"{"Filter": {"ids": []}}"#).expect("it is valid");
+        assert_eq!(String::from_utf8_lossy(&json), r#"{"filter":{"batchId":"b","ids":[]},"states":["DEAD","FAILED"]}"#);
     }
 
     #[test]

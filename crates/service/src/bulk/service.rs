@@ -1,5 +1,6 @@
 //! Starts, reads, stops and resumes operations.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,8 +39,8 @@ pub struct Bulk {
 /// A valid request to start an operation.
 pub struct NewOperation<'a> {
     request: Request,
-    json: &'a [u8],
-    /// The shards in which it will run, as far as this node knows.
+    json: Cow<'a, [u8]>,
+    /// The shards in which it can change tasks, as far as this node knows.
     pub shards: BTreeSet<ShardId>,
 }
 
@@ -49,6 +50,9 @@ impl NewOperation<'_> {
         let plan = &self.request.plan;
         let queues = Some(plan.commands().join(", ")).filter(|names| !names.is_empty());
         let dry = if plan.dry_run { ", dry run" } else { "" };
+        if self.request.empty_list.is_some() {
+            return format!("no tasks{dry}");
+        }
         format!("{}{dry}", queues.map_or_else(|| "all queues".into(), |names| format!("queues {names}")))
     }
 }
@@ -96,7 +100,14 @@ impl Bulk {
                 warn_of_old_redrive("filter", &member, caller.warnings);
             }
         }
-        Ok(NewOperation { shards: self.shards.of_filter(&request.plan.filter), request, json })
+        let mut shards = self.shards.of_filter(&request.plan.filter);
+        if let Some(name) = &request.empty_list {
+            caller.warnings.add("filter", format!("{name:?} is an empty list, so the operation selects no task"));
+            // A redirect could lead the client to an older leader, which ignores the list.
+            shards.clear();
+        }
+        let json = request.to_store(json)?;
+        Ok(NewOperation { shards, request, json })
     }
 
     /// Starts an operation in all of its shards, or in none.
@@ -105,7 +116,7 @@ impl Bulk {
         caller: Caller<'_>,
         new: NewOperation<'_>,
     ) -> ApiResult<(Vec<Position>, resources::Operation)> {
-        let Request { plan, takes_all, .. } = &new.request;
+        let Request { plan, takes_all, empty_list, .. } = &new.request;
         let (tenant, commands) = (caller.tenant(), plan.commands());
         // Find a conflict in any shard before the operation starts in another one. Two operations that start at the
         // same time can still conflict; `give_up` handles that.
@@ -113,11 +124,11 @@ impl Bulk {
         if let Some(other) = all.iter().find(|other| other.sum.overlaps(tenant, plan.kind, &commands)) {
             return Err(refusal(&Rejection::OperationConflict { with: other.sum.id }));
         }
-        if matches!(plan.kind, BulkKind::Cancel | BulkKind::QueuePurge) {
+        if matches!(plan.kind, BulkKind::Cancel | BulkKind::QueuePurge) && empty_list.is_none() {
             held::settle(&self.shards, plan, caller.warnings).await?;
         }
         let id = ids::random();
-        let start = operations::bulk_start(plan.begin(id, new.json, *takes_all, &caller.principal.subject));
+        let start = operations::bulk_start(plan.begin(id, &new.json, *takes_all, &caller.principal.subject));
         let mut positions = Vec::new();
         let reading = ReadOptions::default().reading(&self.shards, Consistency::Linearizable)?;
         for shard in reading.shards_with(&plan.filter).await? {

@@ -119,8 +119,9 @@ json_object! {
     /// The redrive or retry of many tasks.
     #[schemars(deny_unknown_fields)]
     pub struct RedriveMany<'a> {
-        /// Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. Only
-        /// `POST /tasks/retry` accepts `state` and `status`, in place of `states`.
+        /// Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter.
+        /// An empty list of alternatives selects no task.
+        /// Only `POST /tasks/retry` accepts `state` and `status`, in place of `states`.
         filter: Lenient<Map<String, Value>> = "filter",
         /// The states of the tasks. The default is `DEAD` for dead letters, and otherwise `DEAD` and `FAILED`.
         #[schemars(length(min = 1))]
@@ -152,6 +153,7 @@ json_object! {
     #[schemars(deny_unknown_fields)]
     pub struct PurgeDead<'a> {
         /// Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter.
+        /// An empty list of alternatives selects no task.
         filter: Lenient<Map<String, Value>> = "filter",
         /// The maximum number of tasks per second. The default is the server's `operations.maxRate`.
         #[schemars(range(min = 1))]
@@ -169,6 +171,7 @@ json_object! {
     #[schemars(deny_unknown_fields)]
     pub struct PurgeQueue<'a> {
         /// Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter.
+        /// An empty list of alternatives selects no task.
         filter: Lenient<Map<String, Value>> = "filter",
         /// The maximum number of tasks per second. The default is the server's `operations.maxRate`.
         #[schemars(range(min = 1))]
@@ -189,6 +192,7 @@ json_object! {
     #[schemars(deny_unknown_fields)]
     pub struct CancelMany<'a> {
         /// Selects the tasks by at least one parameter of `GET /tasks`. A list stands for a repeated parameter.
+        /// An empty list of alternatives selects no task.
         filter: Lenient<Map<String, Value>> = "filter",
         /// The maximum number of tasks per second. The default is 100.
         #[schemars(range(min = 1))]

@@ -1,0 +1,60 @@
+//! Reads the JSON object `filter` of an operation on many tasks.
+//!
+//! A list contains alternatives, so an empty list selects no task. Otherwise a script that purges the results of a
+//! search would purge everything on the first day on which the search finds nothing.
+
+use api::{ApiResult, Code, Problem, names};
+use serde_json::{Map, Value};
+
+/// The conditions whose lists are not alternatives: a task must match every value, so an empty list excludes no task.
+const MATCH_ALL: [&str; 2] = ["label", "payloadField"];
+
+/// The conditions of a filter.
+#[derive(Default)]
+pub(super) struct Conditions {
+    /// Names with values. A list repeats its name, and `null` is no condition.
+    pub(super) pairs: Vec<(String, String)>,
+    /// The name of the first condition with an empty list of alternatives.
+    pub(super) empty_list: Option<String>,
+}
+
+impl Conditions {
+    pub(super) fn read(filter: Map<String, Value>) -> ApiResult<Conditions> {
+        let mut conditions = Conditions::default();
+        for (name, value) in filter {
+            let name: String = names::camel_case(&name).chars().take(80).collect();
+            let values = match value {
+                Value::Array(values) => values,
+                Value::Null => continue,
+                value => vec![value],
+            };
+            if values.is_empty() && !MATCH_ALL.contains(&name.as_str()) {
+                conditions.empty_list.get_or_insert_with(|| name.clone());
+            }
+            for value in values {
+                let text = match value {
+                    Value::String(text) => text,
+                    Value::Number(number) => number.to_string(),
+                    _ => {
+                        let detail = "a condition must be a string, a number, or a list of them";
+                        return Err(Box::new(Problem::new(Code::InvalidFilter, detail).field(name)));
+                    }
+                };
+                conditions.pairs.push((name.clone(), text));
+            }
+        }
+        Ok(conditions)
+    }
+
+    /// Returns the names of the conditions that have a value.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.pairs.iter().map(|(name, _)| name.as_str())
+    }
+}
+
+/// Adds a condition that no task meets in any release. Up to 0.5.0, a leader ignores the empty lists of a stored
+/// request, and such a member can become the leader during an upgrade.
+pub(super) fn exclude_all_tasks(filter: &mut Map<String, Value>) {
+    filter.retain(|name, _| names::camel_case(name) != "createdBefore");
+    filter.insert("createdBefore".into(), "1970-01-01T00:00:00Z".into());
+}
