@@ -30,6 +30,7 @@ mod indexes;
 mod install;
 mod look;
 mod lookup;
+mod names;
 mod pages;
 mod pin;
 mod reclaim;
@@ -71,6 +72,7 @@ use in_place::{InPlace, value_at, with_value};
 use indexes::{index_name, make_indexes};
 pub use look::{CheckpointFile, Counted};
 use lookup::FileRows;
+use names::{existing, name};
 use pin::Pins;
 use reclaim::Usage;
 pub use salvage::{DroppedRow, drop_damaged_rows};
@@ -818,12 +820,6 @@ fn meta_checksum(meta: &Meta) -> u32 {
     crc32c(crc32c(crc32c(0, &meta.index.0.to_le_bytes()), &meta.term.0.to_le_bytes()), &meta.configuration)
 }
 
-/// Returns the table's name in the file, such as `live` or `completed_7`.
-fn name(schema: &Schema, table: TableId, slice: u32) -> String {
-    let table = &schema.tables[usize::from(table)];
-    if table.sliced { format!("{}_{slice}", table.name) } else { table.name.into() }
-}
-
 fn create_table(schema: &Schema, table: TableId, slice: u32) -> String {
     table_with(schema, table, slice, schema.tables[usize::from(table)].columns.len())
 }
@@ -836,22 +832,4 @@ fn table_with(schema: &Schema, table: TableId, slice: u32, columns: usize) -> St
     let original: String = original.iter().map(|column| format!("{} {}, ", column.name, column.kind)).collect();
     let added: String = added.iter().map(|column| format!(", {} {}", column.name, column.kind)).collect();
     format!("CREATE TABLE {} (key INTEGER PRIMARY KEY, {original}checksum INTEGER{added})", name(schema, table, slice))
-}
-
-/// Returns the tables of the schema that exist, with their slices.
-fn existing(connection: &Connection, schema: &Schema) -> rusqlite::Result<BTreeSet<(TableId, u32)>> {
-    let mut statement = connection.prepare_cached("SELECT name FROM sqlite_master WHERE type = 'table'")?;
-    let names: Vec<String> = statement.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
-    let find = |name: &str, sliced: bool| {
-        let place = schema.tables.iter().position(|table| table.sliced == sliced && table.name == name);
-        place.map(|place| place as TableId)
-    };
-    let table = |found: &String| match find(found, false) {
-        Some(table) => Some((table, 0)),
-        None => {
-            let (base, slice) = found.rsplit_once('_')?;
-            Some((find(base, true)?, slice.parse().ok()?))
-        }
-    };
-    Ok(names.iter().filter_map(table).collect())
 }

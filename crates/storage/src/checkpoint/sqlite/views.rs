@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use base::rows::{Schema, TableId, View};
 use rusqlite::Connection;
 
-use crate::checkpoint::sqlite::name;
+use crate::checkpoint::sqlite::names::name;
 
 /// SQLite's default limit for the terms of a compound `SELECT`. Raising it in this program would not help: an
 /// operator's `sqlite3` refuses the whole file if one view exceeds its own limit.
