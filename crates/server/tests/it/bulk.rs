@@ -235,6 +235,25 @@ async fn null_and_empty_labels_are_no_conditions() {
     server.stop().await;
 }
 
+/// Goal: a request for a dry run in the URL deletes nothing, and other ignored parameters cause a warning.
+#[tokio::test]
+async fn options_in_the_url_are_not_ignored_silently() {
+    let server = Running::open().await;
+    let client = server.client();
+    dead(&client, "mail", 2).await;
+    let refused = client.post("/dlq/purge?dryRun=true", json!({"confirm": "purge"})).await.expect(400);
+    assert_eq!((text(&refused, "code"), text(&refused, "field")), ("invalid_field", "dryRun"));
+    for (path, body, field) in [
+        ("/dlq/purge?command=sms", json!({"dryRun": true}), "command"),
+        ("/dlq/purge?dryRun=true", json!({"dryRun": true}), "dryRun"),
+        ("/dlq/purge?dryRun=false", json!({"confirm": "purge"}), "dryRun"),
+    ] {
+        let begun = client.post(path, body).await.expect(202);
+        assert_eq!((numbers(&ended(&client, &begun).await), text(&begun["warnings"][0], "field")), ([2, 2, 0], field));
+    }
+    server.stop().await;
+}
+
 /// Goal: only administrators see operations, and an error names the invalid field.
 #[tokio::test]
 async fn operations_are_for_administrators() {
