@@ -11,13 +11,13 @@
 
   <groupId>codeq.examples</groupId>
   <artifactId>spring-boot</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
 
   <dependencies>
     <dependency>
       <groupId>codeq</groupId>
       <artifactId>codeq-spring-boot-starter</artifactId>
-      <version>0.5.0</version>
+      <version>0.6.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
