@@ -146,6 +146,8 @@ families! {
     EVENTS_LOST Counter "codeq_events_lost_total" [] "Cluster events that could not be written to the event file.";
     BUILD_INFO Gauge "codeq_build_info" ["version", "commit"]
         "Version and commit of the running build. The value is always 1.";
+    BUILD_DEVELOPMENT Gauge "codeq_build_development" []
+        "1 if the program was built without `--release`, which makes it several times slower. Otherwise 0.";
     SETTINGS_OVERRIDDEN Gauge "codeq_settings_overridden" []
         "Settings of this node with the scope cluster that are not in force, because a leader has other values.";
     ALARMS Gauge "codeq_alarms" ["kind"] "Members with an active alarm, as seen by this node.";

@@ -369,6 +369,13 @@ fn render_node(out: &mut String, node: &Handle<QueueMachine>, waiting: usize) {
         &[env!("CARGO_PKG_VERSION"), option_env!("CODEQ_COMMIT").unwrap_or_default()],
         1.0,
     );
+    head(out, &families::BUILD_DEVELOPMENT);
+    line(out, &families::BUILD_DEVELOPMENT, &[], f64::from(is_development_build()));
+}
+
+/// Whether this program was built without `--release`. Only reports may depend on it.
+pub fn is_development_build() -> bool {
+    env!("CODEQ_BUILD_PROFILE") == "debug"
 }
 
 fn render_groups(out: &mut String, node: &Handle<QueueMachine>) {

@@ -13,7 +13,7 @@ use crate::bench::connection::{Role, Target};
 use crate::bench::http::Worker;
 use crate::bench::measurement::{Measurement, Samples};
 use crate::bench::options::{BenchArgs, Workload};
-use crate::bench::report::{Report, Results};
+use crate::bench::report::{Metrics, Report, Results};
 use crate::bench::sdk;
 use crate::bench::verify::{Ledger, verify};
 
@@ -36,7 +36,7 @@ pub(super) fn run(args: &BenchArgs) -> Result<Report> {
         crate::output::note(&format!("creating {} tasks before the measurement", args.prefill));
         all.ledger = block_on_local(prefill(&shared, args.prefill))?;
     }
-    let syncs_before = block_on_local(counters(&targets));
+    let before = block_on_local(metrics(&targets));
     let start = Instant::now();
     let threads: Vec<_> = (0..args.threads)
         .map(|number| {
@@ -50,14 +50,14 @@ pub(super) fn run(args: &BenchArgs) -> Result<Report> {
         all.merge(thread.join().expect("a thread of the load generator panicked")?);
     }
     let elapsed = start.elapsed();
-    let syncs_after = block_on_local(counters(&targets));
+    let after = block_on_local(metrics(&targets));
     let verdict = if args.no_verify {
         None
     } else {
         crate::output::note("verifying all acknowledged tasks");
         Some(block_on_local(verify(&targets[0], &mut all.ledger))?)
     };
-    Ok(Report::new(args, Results { samples: all, elapsed, syncs_before, syncs_after, verdict }))
+    Ok(Report::new(args, Results { samples: all, elapsed, before, after, verdict }))
 }
 
 fn block_on_local<T>(work: impl Future<Output = T>) -> T {
@@ -77,25 +77,22 @@ async fn probe(target: &Target) -> Result<()> {
     Ok(())
 }
 
-/// Number of syncs and operations of all servers so far, if their metrics are available.
-async fn counters(targets: &[Target]) -> Option<(u64, u64)> {
-    let mut all = (0, 0);
+/// The metrics of all servers, if they are available.
+async fn metrics(targets: &[Target]) -> Option<Metrics> {
+    let mut all = Metrics::default();
     for target in targets {
-        let (syncs, operations) = counters_of(target).await?;
-        all = (all.0 + syncs, all.1 + operations);
+        let mut connection = target.connect().await.ok()?;
+        let answer = connection.get(Role::Producer, "/metrics").await.ok()?;
+        let text = String::from_utf8_lossy(&answer.body);
+        let read = |name: &str| -> Option<u64> {
+            let line = text.lines().find(|line| line.split(' ').next() == Some(name))?;
+            line.rsplit(' ').next()?.parse::<f64>().ok().map(|value| value as u64)
+        };
+        all.syncs += read("codeq_log_syncs_total")?;
+        all.operations += read("codeq_operations_total")?;
+        all.has_development_build |= read("codeq_build_development") == Some(1);
     }
     Some(all)
-}
-
-async fn counters_of(target: &Target) -> Option<(u64, u64)> {
-    let mut connection = target.connect().await.ok()?;
-    let answer = connection.get(Role::Producer, "/metrics").await.ok()?;
-    let text = String::from_utf8_lossy(&answer.body).into_owned();
-    let read = |name: &str| -> Option<u64> {
-        let line = text.lines().find(|line| line.split(' ').next() == Some(name))?;
-        line.rsplit(' ').next()?.parse::<f64>().ok().map(|value| value as u64)
-    };
-    Some((read("codeq_log_syncs_total")?, read("codeq_operations_total")?))
 }
 
 fn show_progress(shared: &Measurement, start: Instant) {

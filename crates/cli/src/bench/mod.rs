@@ -25,5 +25,10 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), anyhow::Error> {
     } else {
         crate::output::data(&report.to_string());
     }
+    for program in report.development_builds() {
+        crate::output::note(&format!(
+            "warning: the {program} is a development build, which is several times slower; build it with --release"
+        ));
+    }
     if report.is_success() { Ok(()) } else { Err(anyhow::anyhow!("{}", report.failure())) }
 }

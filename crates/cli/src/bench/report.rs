@@ -9,13 +9,20 @@ use crate::bench::measurement::Samples;
 use crate::bench::options::{BenchArgs, Workload};
 use crate::bench::verify::Verdict;
 
+/// What the servers report about themselves. The counts are sums since their starts.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Metrics {
+    pub(super) syncs: u64,
+    pub(super) operations: u64,
+    pub(super) has_development_build: bool,
+}
+
 /// The measurements of a run.
 pub(super) struct Results {
     pub(super) samples: Samples,
     pub(super) elapsed: Duration,
-    /// Number of syncs and operations of the server before the run.
-    pub(super) syncs_before: Option<(u64, u64)>,
-    pub(super) syncs_after: Option<(u64, u64)>,
+    pub(super) before: Option<Metrics>,
+    pub(super) after: Option<Metrics>,
     pub(super) verdict: Option<Verdict>,
 }
 
@@ -49,9 +56,15 @@ impl Report {
 
     /// Syncs of the server's log per operation.
     fn syncs_per_operation(&self) -> Option<f64> {
-        let (before, after) = (self.measured.syncs_before?, self.measured.syncs_after?);
-        let operations = after.1.checked_sub(before.1).filter(|operations| *operations > 0)?;
-        Some(after.0.checked_sub(before.0)? as f64 / operations as f64)
+        let (before, after) = (self.measured.before?, self.measured.after?);
+        let operations = after.operations.checked_sub(before.operations).filter(|operations| *operations > 0)?;
+        Some(after.syncs.checked_sub(before.syncs)? as f64 / operations as f64)
+    }
+
+    /// The programs of the run that are known to be development builds.
+    pub(super) fn development_builds(&self) -> Vec<&'static str> {
+        let server = self.measured.before.is_some_and(|metrics| metrics.has_development_build).then_some("server");
+        server.into_iter().chain(observe::metrics::is_development_build().then_some("load generator")).collect()
     }
 
     /// Whether at least one cycle completed and no task was lost or completed twice.
@@ -113,6 +126,7 @@ impl Report {
             "syncsPerOperation": self.syncs_per_operation(),
             "latencyMicros": latencies,
             "verdict": verdict,
+            "developmentBuilds": self.development_builds(),
         });
         report.to_string()
     }

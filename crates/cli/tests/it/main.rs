@@ -3,6 +3,7 @@
 mod alarms;
 mod backup;
 mod batches;
+mod bench;
 mod bundle;
 #[expect(dead_code, reason = "the tests of the server use all of it")]
 #[path = "../../../server/tests/it/call.rs"]
