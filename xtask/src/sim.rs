@@ -16,9 +16,9 @@ pub(crate) struct SimArgs {
     arguments: Vec<String>,
 }
 
-/// Builds the simulator and returns its path. It shares its crates with the program that CI tests.
+/// Builds the simulator and returns its path. Without optimisation, it would be twenty times slower.
 pub(crate) fn build() -> Result<PathBuf> {
-    built(&root(), &["test", "--profile", "checked", "--workspace", "--test", "scenarios", "--no-run"], "sim")
+    built(&root(), &["test", "--profile", "checked", "--package", "sim", "--test", "scenarios", "--no-run"], "sim")
 }
 
 /// Runs the simulator.

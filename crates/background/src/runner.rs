@@ -53,12 +53,12 @@ impl Failures {
 }
 
 /// Runs a duty until it returns.
-async fn persist<D: Duty>(duty: &mut D, failures: &Failures) {
+async fn persist<D: Duty>(duty: &mut D, failures: &Failures, recovered_after: Duration) {
     let name = std::any::type_name::<D>();
     let mut pause = PAUSES.0;
     loop {
         let mut run = pin!(AssertUnwindSafe(duty.run()).catch_unwind());
-        let outcome = match tokio::time::timeout(RECOVERED_AFTER, &mut run).await {
+        let outcome = match tokio::time::timeout(recovered_after, &mut run).await {
             Ok(outcome) => outcome,
             Err(_) => {
                 failures.set(name, false);
@@ -97,7 +97,7 @@ impl Runner {
                 tokio::select! {
                     biased;
                     _ = stop.changed() => {}
-                    () = persist(&mut duty, &failures) => {}
+                    () = persist(&mut duty, &failures, RECOVERED_AFTER) => {}
                 }
                 duty.finish().await;
             })
@@ -193,13 +193,21 @@ mod tests {
     }
 
     /// Goal: a duty that panics runs again, and an alarm names it until it has recovered.
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn a_duty_that_panics_is_restarted_with_an_alarm() {
         let (steps, reported) = channel();
         let alarms = steps.clone();
-        let failures = Failures::new(move |text| alarms.send(text.unwrap_or("cleared".into())).unwrap());
+        let (clear, mut cleared) = watch::channel(false);
+        let failures = Failures::new(move |text| {
+            clear.send_replace(text.is_none());
+            alarms.send(text.unwrap_or("cleared".into())).unwrap();
+        });
         let mut duty = Broken { has_run: false, steps };
-        tokio::time::timeout(2 * RECOVERED_AFTER, persist(&mut duty, &failures)).await.expect_err("it goes on");
+        let recovery = tokio::time::timeout(Duration::from_secs(60), cleared.wait_for(|is_cleared| *is_cleared));
+        tokio::select! {
+            () = persist(&mut duty, &failures, Duration::from_millis(1)) => panic!("the duty has ended"),
+            _ = recovery => {}
+        }
         let steps: Vec<String> = reported.try_iter().collect();
         assert!(steps[0].contains("Broken failed with an internal error"), "{steps:?}");
         assert_eq!(steps[1..], ["running again", "cleared"]);

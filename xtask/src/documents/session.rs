@@ -15,7 +15,7 @@ use crate::documents::shown;
 const SESSION_MAX: &str = "300s";
 
 /// Prefix of commands that build the binary before they run it.
-const BUILT: &str = "cargo run --release --";
+const BUILT: &str = "cargo run --";
 
 /// Printed before the output of each block, followed by its line number.
 const MARK: &str = "== block at line ";

@@ -140,7 +140,8 @@ const HOMES: &[Home] = &[
     },
     Home {
         of: &["getrandom"],
-        homes: &["auth", "background", "client", "cluster", "http-api", "observe", "service"],
+        // `cli` only enables its features.
+        homes: &["auth", "background", "cli", "client", "cluster", "http-api", "observe", "service"],
         because: "the core receives its random numbers as arguments",
     },
 ];
