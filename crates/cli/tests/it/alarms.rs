@@ -2,8 +2,9 @@
 
 use nix::sys::signal::Signal;
 
-use crate::backup::{TASKS, Three, ask, claim, complete, stop};
+use crate::backup::{TASKS, ask, claim, complete, stop};
 use crate::process::{Codeq, eventually, request, run};
+use crate::three::{NAMES, Three};
 
 /// More space than any disk has.
 const ALWAYS: &str = "1000000TiB";
@@ -29,13 +30,13 @@ fn restart(three: &Three, nodes: &mut [Option<Codeq>], place: usize, flags: &[&s
 /// claims and results still work. The alarms end when space is free again.
 #[test]
 fn new_tasks_stop_only_when_a_majority_has_no_room() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let (room, low) = (["--disk-low", "0", "--disk-critical", "0"], ["--disk-low", ALWAYS, "--disk-critical", "0"]);
     let mut nodes: Vec<Option<Codeq>> = three.start_all().into_iter().map(Some).collect();
     (0..2).for_each(|place| restart(&three, &mut nodes, place, &room));
     restart(&three, &mut nodes, 2, &["--disk-low", ALWAYS, "--disk-critical", ALWAYS]);
     let creation = |addr: &str| request(addr, TASKS, None, Some(r#"{"command":"mail","payload":{}}"#)).ok();
-    let of = |kind: &str, place: usize| (kind.to_owned(), format!("node-{place}"));
+    let of = |kind: &str, place: usize| (kind.to_owned(), NAMES[place].to_owned());
     for place in 0..3 {
         let addr = three.addr(place);
         let expected = [of("space-critical", 2), of("space-low", 2)];
@@ -43,7 +44,7 @@ fn new_tasks_stop_only_when_a_majority_has_no_room() {
         eventually("the others suffice", || (creation(&addr)?.status == 202).then_some(()));
         let health = ask(&addr, "/cluster/health", None).json();
         assert_eq!(health["status"], "degraded");
-        assert!(health["reasons"].to_string().contains("node-2: space-critical"), "{health}");
+        assert!(health["reasons"].to_string().contains("node-c: space-critical"), "{health}");
         assert_eq!(ask(&addr, "/cluster/status", None).json()["alarms"][0]["kind"], "space-critical");
         let metrics = ask(&addr, "/metrics", None).body;
         assert!(metrics.contains("codeq_alarms{kind=\"space-low\"} 1"), "{metrics}");
@@ -77,15 +78,15 @@ fn new_tasks_stop_only_when_a_majority_has_no_room() {
 /// Goal: a member with critically low disk space does not lead while another member can.
 #[test]
 fn who_has_hardly_any_room_leads_nothing() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let mut nodes: Vec<Option<Codeq>> = three.start_all().into_iter().map(Some).collect();
     restart(&three, &mut nodes, 1, &["--disk-low", "0", "--disk-critical", ALWAYS]);
     let leader = |place: usize| ask(&three.addr(place), "/cluster/leader", None).json()["name"].clone();
-    eventually("somebody else leads", || ["node-0", "node-2"].iter().any(|name| leader(0) == *name).then_some(()));
-    drop(run(&["leader", "transfer", "node-1", "--endpoints", &three.addr(0)], &[]));
-    eventually("it has given it back", || ["node-0", "node-2"].iter().any(|name| leader(1) == *name).then_some(()));
-    let gone = if leader(0) == "node-0" { 0 } else { 2 };
+    eventually("somebody else leads", || ["node-a", "node-c"].iter().any(|name| leader(0) == *name).then_some(()));
+    drop(run(&["leader", "transfer", "node-b", "--endpoints", &three.addr(0)], &[]));
+    eventually("it has given it back", || ["node-a", "node-c"].iter().any(|name| leader(1) == *name).then_some(()));
+    let gone = if leader(0) == "node-a" { 0 } else { 2 };
     drop(nodes[gone].take().map(|node| node.stop(Signal::SIGKILL)));
-    eventually("the third one leads", || (leader(1) == format!("node-{}", 2 - gone)).then_some(()));
+    eventually("the third one leads", || (leader(1) == NAMES[2 - gone]).then_some(()));
     nodes.into_iter().flatten().for_each(stop);
 }

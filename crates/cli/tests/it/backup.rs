@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use nix::sys::signal::Signal;
 
-use crate::process::{Answer, Codeq, End, codeq, eventually, free_ports, put, ready, request, run};
+use crate::process::{Answer, Codeq, End, codeq, eventually, put, ready, request, run};
+use crate::three::Three;
 
 pub(crate) const TASKS: &str = "/v1/codeq/tasks";
 
@@ -312,73 +313,16 @@ fn running_batches_survive_a_restore() {
 /// Goal: the same holds for the backups of each member, whether it leads all shards, some or none.
 #[test]
 fn running_batches_survive_a_restore_of_a_cluster() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let _nodes = three.start_all();
     check_chains_after_restores(&[0, 1, 2].map(|place| three.addr(place)), three.folder.path());
-}
-
-/// A cluster of three nodes.
-pub(crate) struct Three {
-    pub(crate) folder: tempfile::TempDir,
-    http: [u16; 3],
-    peers: [u16; 3],
-}
-
-impl Three {
-    pub(crate) fn new() -> Three {
-        let [a, b, c, d, e, f] = free_ports();
-        Three { folder: tempfile::tempdir().expect("a folder can be made"), http: [a, b, c], peers: [d, e, f] }
-    }
-
-    pub(crate) fn data(&self, place: usize) -> PathBuf {
-        self.folder.path().join(format!("node-{place}"))
-    }
-
-    pub(crate) fn addr(&self, place: usize) -> String {
-        format!("127.0.0.1:{}", self.http[place])
-    }
-
-    fn peer(&self, place: usize) -> String {
-        format!("127.0.0.1:{}", self.peers[place])
-    }
-
-    pub(crate) fn start(&self, place: usize, more: &[&str]) -> Codeq {
-        self.start_in(place, more, &[])
-    }
-
-    pub(crate) fn start_in(&self, place: usize, more: &[&str], environment: &[(&str, &str)]) -> Codeq {
-        let name = format!("node-{place}");
-        let data = shown(&self.data(place));
-        let http = self.addr(place);
-        let peer = self.peer(place);
-        let own = ["serve", "--node-id", &name, "--data-dir", &data, "--http-addr", &http, "--raft-addr", &peer];
-        let own = [&own[..], &["--shards", "2", "--promote-after", "100ms"]].concat();
-        Codeq::start(&[&own[..], more].concat(), environment)
-    }
-
-    pub(crate) fn start_all(&self) -> Vec<Codeq> {
-        self.start_all_in(&[], &[])
-    }
-
-    pub(crate) fn list(&self) -> String {
-        let entries = (0..3).map(|place| format!("node-{place}={}", self.peer(place)));
-        entries.collect::<Vec<_>>().join(",")
-    }
-
-    pub(crate) fn start_all_in(&self, more: &[&str], environment: &[(&str, &str)]) -> Vec<Codeq> {
-        let list = self.list();
-        let flags = [&["--initial-cluster", &list][..], more].concat();
-        let nodes = (0..3).map(|place| self.start_in(place, &flags, environment)).collect();
-        (0..3).for_each(|place| ready(&self.addr(place)));
-        nodes
-    }
 }
 
 /// Goal: three idle nodes save checkpoints with the same index and rows. `debug db` finds the files and tables, and its
 /// copies are complete.
 #[test]
 fn checkpoints_of_three_nodes_are_the_same() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let nodes = three.start_all();
     let ids: Vec<String> =
         (0..60).map(|number| create(&three.addr(number % 3), ["mail", "greet"][number % 2])).collect();
@@ -401,8 +345,8 @@ fn checkpoints_of_three_nodes_are_the_same() {
         let lines = triggered.lines().filter_map(|line| line.strip_prefix(name)).map(str::to_owned);
         lines.collect()
     };
-    assert!(indexes("node-0").len() == 2 && indexes("node-0") == indexes("node-1"), "{triggered}");
-    assert_eq!(indexes("node-0"), indexes("node-2"));
+    assert!(indexes("node-a").len() == 2 && indexes("node-a") == indexes("node-b"), "{triggered}");
+    assert_eq!(indexes("node-a"), indexes("node-c"));
     let dumps: Vec<String> = (0..3).map(dump).collect();
     let has = |text: &str| dumps[0].contains(text);
     assert!(has("INSERT INTO live VALUES(") && has("INSERT INTO completed_"), "{}", dumps[0]);
@@ -543,7 +487,7 @@ fn an_interrupted_recovery_leaves_the_old_or_the_new() {
 /// that it has no majority and how to recover.
 #[test]
 fn two_that_were_recovered_by_mistake_refuse_each_other() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let mut nodes = three.start_all();
     let before: Vec<String> = (0..6).map(|number| create(&three.addr(number % 3), "mail")).collect();
     // A linearizable read makes them catch up.
@@ -558,7 +502,7 @@ fn two_that_were_recovered_by_mistake_refuse_each_other() {
     let mut old = three.start(0, &[]);
     for node in &mut nodes {
         let line = node.wait_for("raft.peer.rejected");
-        assert!(line.contains("node-0") && line.contains("cluster-id-mismatch"), "{line}");
+        assert!(line.contains("node-a") && line.contains("cluster-id-mismatch"), "{line}");
     }
     let added = run(&["member", "add", &three.peer(2), "--endpoints", &three.addr(1)], &[]);
     assert!(added.status.is_some_and(|status| status != 0), "{added:?}");
@@ -588,7 +532,7 @@ fn two_that_were_recovered_by_mistake_refuse_each_other() {
 /// writes from the log and the checkpoint of the third node. The other nodes join with empty directories.
 #[test]
 fn the_last_of_three_nodes_is_recovered() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let mut nodes = three.start_all();
     let before: Vec<String> = (0..10).map(|number| create(&three.addr(number % 3), "mail")).collect();
     succeed(&["snapshot", "trigger", "--endpoints", &three.addr(2)]);
@@ -607,19 +551,19 @@ fn the_last_of_three_nodes_is_recovered() {
     let list = three.list();
     nodes.extend((0..3).map(|place| three.start(place, &["--initial-cluster", &list])));
     for empty in &mut nodes[..2] {
-        empty.wait_for("node-2 has the cluster's data but cannot reach a majority of the voters: start the missing");
+        empty.wait_for("node-c has the cluster's data but cannot reach a majority of the voters: start the missing");
     }
     nodes.drain(..).for_each(|node| drop(node.stop(Signal::SIGKILL)));
     lose_two();
 
     let plan = succeed(&["recover", "plan", &data]);
-    for text in ["node node-2 of cluster", "intact", "recommended", "possible loss", "codeq recover apply"] {
+    for text in ["node node-c of cluster", "intact", "recommended", "possible loss", "codeq recover apply"] {
         assert!(plan.contains(text), "{text}: {plan}");
     }
     let applied = succeed(&["recover", "apply", &data]);
     let listens = format!("--raft-addr {}", three.peer(2));
     let join = format!("--join {}", three.peer(2));
-    let is_new = "is now node node-2 of the new cluster";
+    let is_new = "is now node node-c of the new cluster";
     for text in ["the old data was copied to", "before-recovery-", is_new, &listens, &join] {
         assert!(applied.contains(text), "{text}: {applied}");
     }
@@ -693,7 +637,7 @@ fn groups_are_merged_when_no_directory_is_ahead_in_all() {
 /// invalid, and later tasks are missing. The command requires a confirmation for the right cluster.
 #[test]
 fn a_backup_is_restored_into_a_running_cluster() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let nodes = three.start_all();
     let done = create(&three.addr(0), "mail");
     assert_eq!(complete(&three.addr(1), &claim(&three.addr(2), "mail")).status, 200);
@@ -727,7 +671,7 @@ fn a_backup_is_restored_into_a_running_cluster() {
 /// backup, and the cluster accepts writes.
 #[test]
 fn a_crash_during_a_restore_leaves_the_old_or_the_new() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let mut nodes: Vec<Option<Codeq>> = three.start_all().into_iter().map(Some).collect();
     // Queues of both shards.
     let names: Vec<String> = (0..8).map(|number| format!("queue-{number}")).collect();

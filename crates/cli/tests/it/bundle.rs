@@ -1,7 +1,8 @@
 //! `codeq debug bundle` with real servers.
 
-use crate::backup::{TASKS, Three, stop};
+use crate::backup::{TASKS, stop};
 use crate::process::{request, run};
+use crate::three::Three;
 
 const PRODUCER: &str = "canary-producer-token";
 const WORKER: &str = "canary-worker-token";
@@ -15,7 +16,7 @@ const TOKENS: &str = "admin ann a3619121e43f8ee3e77633059f0ce80f9d36d1a0c4daa1a9
 /// role admin. It contains no token, secret, payload or result: the test searches its bytes for canary values.
 #[test]
 fn a_bundle_has_every_node_and_no_secret() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let path = |name: &str| three.folder.path().join(name).display().to_string();
     std::fs::write(path("tokens"), TOKENS).expect("it is written");
     let provider = |token: &str| {
@@ -61,10 +62,10 @@ fn a_bundle_has_every_node_and_no_secret() {
     stop(nodes.pop().expect("there are three"));
     let (end, partial) = bundle("partial.tar", ADMIN);
     assert_eq!(end.status, Some(0), "{end:?}");
-    assert!(whole.contains(r#""missing":[]"#) && partial.contains(r#""missing":["node-2"]"#));
-    assert!(!partial.contains("node-2/status.json"));
+    assert!(whole.contains(r#""missing":[]"#) && partial.contains(r#""missing":["node-c"]"#));
+    assert!(!partial.contains("node-c/status.json"));
     let parts = ["status", "nodes", "groups", "health", "alarms", "elections"].map(|page| format!("{page}.json"));
-    for node in ["node-0", "node-1", "node-2"] {
+    for node in ["node-a", "node-b", "node-c"] {
         for part in parts.iter().map(String::as_str).chain(["settings.txt", "metrics.txt", "log.jsonl"]) {
             assert!(whole.contains(&format!("{node}/{part}")), "{node}/{part}");
         }

@@ -6,31 +6,22 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::process::{Answer, Codeq, End, eventually, free_ports, ready, request, run};
+use crate::three::{NAMES, Three};
 
 pub(crate) const TASKS: &str = "/v1/codeq/tasks";
-pub(crate) const NAMES: [&str; 3] = ["node-a", "node-b", "node-c"];
 
-/// Three nodes with the environment of a codeQ cluster.
-struct Three {
-    folder: tempfile::TempDir,
-    http: [u16; 3],
-    peers: [u16; 3],
-    nodes: [Option<Codeq>; 3],
+/// Starts three nodes with the environment of a codeQ cluster.
+fn begin() -> (Three, [Option<Codeq>; 3]) {
+    let three = Three::new();
+    let nodes = [0, 1, 2].map(|place| Some(three.start_as_codeq(place)));
+    (0..3).for_each(|place| ready(&three.addr(place)));
+    (three, nodes)
 }
 
+/// The settings and the token of codeQ's example.
 impl Three {
-    fn begin() -> Three {
-        let ports: [u16; 6] = free_ports();
-        let ([http @ .., _, _, _], [_, _, _, peers @ ..]) = (ports, ports);
-        let folder = tempfile::tempdir().expect("a folder can be made");
-        let mut three = Three { folder, http, peers, nodes: [None, None, None] };
-        (0..3).for_each(|place| three.start(place));
-        (0..3).for_each(|place| ready(&three.addr(place)));
-        three
-    }
-
-    fn start(&mut self, place: usize) {
-        let path = self.folder.path().join(NAMES[place]).display().to_string();
+    fn start_as_codeq(&self, place: usize) -> Codeq {
+        let path = self.data(place).display().to_string();
         let list = |of: &dyn Fn(usize) -> String| {
             (0..3).map(|place| format!("{}={}", NAMES[place], of(place))).collect::<Vec<_>>().join(",")
         };
@@ -47,8 +38,8 @@ impl Three {
             ("RAFT_ENABLED", "true".into()),
             ("RAFT_MUX_ENABLED", "true".into()),
             ("RAFT_SELF_ID", NAMES[place].into()),
-            ("RAFT_BIND_ADDR", format!("127.0.0.1:{}", self.peers[place])),
-            ("RAFT_PEERS", list(&|place| format!("127.0.0.1:{}", self.peers[place]))),
+            ("RAFT_BIND_ADDR", self.peer(place)),
+            ("RAFT_PEERS", list(&|place| self.peer(place))),
             ("RAFT_PEER_HTTP_ADDRS", list(&|place| format!("http://{}", self.addr(place)))),
             ("RAFT_BOOTSTRAP", (place == 0).to_string()),
             ("PRODUCER_AUTH_PROVIDER", "static".into()),
@@ -57,11 +48,7 @@ impl Three {
             ("WORKER_AUTH_CONFIG", provider.into()),
         ];
         let environment = environment.each_ref().map(|(name, value)| (*name, value.as_str()));
-        self.nodes[place] = Some(Codeq::start(&["serve"], &environment));
-    }
-
-    fn addr(&self, place: usize) -> String {
-        format!("127.0.0.1:{}", self.http[place])
+        Codeq::start(&["serve"], &environment)
     }
 
     fn ask(&self, place: usize, path: &str, body: Option<&str>) -> Answer {
@@ -102,7 +89,7 @@ impl Three {
 /// with status 0.
 #[test]
 fn codeq_s_environment_makes_three_nodes_of_which_one_may_die() {
-    let mut three = Three::begin();
+    let (three, mut nodes) = begin();
     let first = three.create(0, "first");
     assert_eq!(three.claim_and_complete([1, 2]), first);
     for place in 0..3 {
@@ -112,20 +99,20 @@ fn codeq_s_environment_makes_three_nodes_of_which_one_may_die() {
 
     let leader = three.leader(0);
     let (next, last) = ((leader + 1) % 3, (leader + 2) % 3);
-    let killed = three.nodes[leader].take().expect("it runs").stop(Signal::SIGKILL);
+    let killed = nodes[leader].take().expect("it runs").stop(Signal::SIGKILL);
     assert_eq!(killed.status, None, "a signal has ended it");
     let second = three.create(next, "second");
     assert_eq!(three.claim_and_complete([last, next]), second);
 
-    three.start(leader);
+    nodes[leader] = Some(three.start_as_codeq(leader));
     ready(&three.addr(leader));
     for id in [&first, &second] {
         assert_eq!(three.ask(leader, &format!("{TASKS}/{id}"), None).json()["status"], "COMPLETED");
     }
-    for node in three.nodes.iter().flatten() {
+    for node in nodes.iter().flatten() {
         node.signal(Signal::SIGTERM);
     }
-    for node in three.nodes.iter_mut().filter_map(Option::take) {
+    for node in nodes.iter_mut().filter_map(Option::take) {
         let End { status, output } = node.end();
         assert_eq!(status, Some(0), "{output}");
         assert!(!output.contains("\"level\":\"error\""), "{output}");
@@ -136,7 +123,7 @@ fn codeq_s_environment_makes_three_nodes_of_which_one_may_die() {
 /// leader is killed.
 #[test]
 fn the_tasks_of_one_queue_are_in_four_groups() {
-    let mut three = Three::begin();
+    let (three, mut nodes) = begin();
     let mut open = BTreeSet::new();
     eventually("each group has tasks", || {
         open.insert(three.create(open.len() % 3, &format!("codeq-session:{:032x}:1:1", open.len())));
@@ -145,7 +132,7 @@ fn the_tasks_of_one_queue_are_in_four_groups() {
     let (count, leader) = (open.len(), three.leader(0));
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     assert!(open.remove(&three.claim_and_complete(others)));
-    three.nodes[leader].take().expect("it runs").stop(Signal::SIGKILL);
+    nodes[leader].take().expect("it runs").stop(Signal::SIGKILL);
     let queue = |place| three.ask(place, "/v1/codeq/queues/greet", None);
     eventually("each group has a leader", || others.iter().all(|place| queue(*place).status == 200).then_some(()));
     while !open.is_empty() {
@@ -158,7 +145,7 @@ fn the_tasks_of_one_queue_are_in_four_groups() {
 #[test]
 fn claims_at_every_node_respect_priorities_across_shards() {
     const QUEUES: [&str; 6] = ["mail", "report", "video", "image", "invoice", "search"];
-    let three = Three::begin();
+    let (three, _nodes) = begin();
     let create = |command: &str, priority: u8, key: &str, count: usize| {
         // The keys keep each queue in its home.
         let task = |n| json!({"command": command, "priority": priority, "idempotencyKey": format!("{key}-{n}")});
@@ -182,70 +169,6 @@ fn claims_at_every_node_respect_priorities_across_shards() {
     }
 }
 
-/// A node that is configured by flags and accessible from this machine without a token.
-pub(crate) struct Plain {
-    pub(crate) folder: tempfile::TempDir,
-    http: Vec<u16>,
-    peers: Vec<u16>,
-}
-
-impl Plain {
-    pub(crate) fn new() -> Plain {
-        let ports: [u16; 6] = free_ports();
-        Plain {
-            folder: tempfile::tempdir().expect("a folder can be made"),
-            http: ports[..3].into(),
-            peers: ports[3..].into(),
-        }
-    }
-
-    pub(crate) fn start(&self, place: usize, more: &[&str]) -> Codeq {
-        let path = self.folder.path().join(NAMES[place]).display().to_string();
-        let (http, peer) = (self.addr(place), self.peer(place));
-        let own = ["serve", "--node-id", NAMES[place], "--data-dir", &path, "--http-addr", &http, "--raft-addr", &peer];
-        Codeq::start(&[&own, more].concat(), &[])
-    }
-
-    pub(crate) fn addr(&self, place: usize) -> String {
-        format!("127.0.0.1:{}", self.http[place])
-    }
-
-    pub(crate) fn peer(&self, place: usize) -> String {
-        format!("127.0.0.1:{}", self.peers[place])
-    }
-
-    pub(crate) fn list(&self) -> String {
-        let entry = |place: usize| format!("{}={}", NAMES[place], self.peer(place));
-        (0..3).map(entry).collect::<Vec<_>>().join(",")
-    }
-
-    /// Waits until a node reports that it is not ready, with this reason.
-    pub(crate) fn waits_for(&self, place: usize, why: &str) {
-        eventually(why, || {
-            let answer = request(&self.addr(place), "/readyz", None, None).ok()?;
-            (answer.status == 503 && answer.body.contains(why)).then_some(())
-        });
-    }
-
-    pub(crate) fn command(&self, place: usize, args: &[&str]) -> End {
-        run(&[args, &["--endpoints", &self.addr(place)]].concat(), &[])
-    }
-
-    /// The rows of `codeq member list`, by node name.
-    pub(crate) fn members(&self, place: usize) -> serde_json::Value {
-        let End { status, output } = self.command(place, &["member", "list", "-o", "json"]);
-        assert_eq!(status, Some(0), "{output}");
-        serde_json::from_str(&output).expect("it is JSON")
-    }
-
-    /// Waits until a node knows this number of voters.
-    pub(crate) fn has_voters(&self, place: usize, count: usize) {
-        eventually(&format!("there are {count} voters"), || {
-            (self.members(place)["quorum"]["voters"] == count).then_some(())
-        });
-    }
-}
-
 pub(crate) fn stop(nodes: Vec<Codeq>) {
     nodes.iter().for_each(|node| node.signal(Signal::SIGTERM));
     for node in nodes {
@@ -258,12 +181,12 @@ pub(crate) fn stop(nodes: Vec<Codeq>) {
 /// again, it reports its own pause.
 #[test]
 fn a_frozen_follower_takes_no_task() {
-    let plain = Plain::new();
+    let three = Three::new();
     // The first founder leads throughout.
-    let flags = ["--initial-cluster", &plain.list(), "--election-timeout", "10s"];
-    let nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &flags)).collect();
-    (0..3).for_each(|place| ready(&plain.addr(place)));
-    let ask = |place: usize, path: &str, body| request(&plain.addr(place), path, None, body);
+    let flags = ["--initial-cluster", &three.list(), "--election-timeout", "10s"];
+    let nodes: Vec<Codeq> = (0..3).map(|place| three.start(place, &flags)).collect();
+    (0..3).for_each(|place| ready(&three.addr(place)));
+    let ask = |place: usize, path: &str, body| request(&three.addr(place), path, None, body);
     let claim = |place| ask(place, &format!("{TASKS}/claim"), Some(r#"{"commands":["once"],"waitSeconds":30}"#));
     std::thread::scope(|scope| {
         // Its end kills the nodes, which ends the waiting claim.
@@ -286,36 +209,36 @@ fn a_frozen_follower_takes_no_task() {
 /// reason and stops after its join timeout. With the right token, the cluster forms.
 #[test]
 fn a_list_waits_for_all_of_it_and_another_token_never_enters() {
-    let plain = Plain::new();
-    let list = plain.list();
+    let three = Three::new();
+    let list = three.list();
     let listed = ["--initial-cluster", &list];
-    let mut nodes: Vec<Codeq> = (0..2).map(|place| plain.start(place, &listed)).collect();
+    let mut nodes: Vec<Codeq> = (0..2).map(|place| three.start(place, &listed)).collect();
     for place in 0..2 {
-        plain.waits_for(place, "2 of 3 nodes known");
+        three.waits_for(place, "2 of 3 nodes known");
     }
-    let health = plain.command(0, &["health"]);
+    let health = three.command(0, &["health"]);
     assert_eq!((health.status, health.output.contains("[-]joined: not joined: 2 of 3")), (Some(6), true), "{health:?}");
     nodes[0].wait_for("raft.bootstrap.waiting");
 
-    let stranger = plain.start(2, &[&listed[..], &["--cluster-token", "other", "--join-timeout", "5s"]].concat()).end();
+    let stranger = three.start(2, &[&listed[..], &["--cluster-token", "other", "--join-timeout", "5s"]].concat()).end();
     assert_eq!(stranger.status, Some(3), "{}", stranger.output);
     for text in
         ["cluster-token-mismatch", "no cluster admitted this node within 5s (cluster.joinTimeout): 1 of 3 nodes known"]
     {
         assert!(stranger.output.contains(text), "{text}: {}", stranger.output);
     }
-    plain.waits_for(0, "2 of 3 nodes known");
+    three.waits_for(0, "2 of 3 nodes known");
 
-    nodes.push(plain.start(2, &listed));
-    (0..3).for_each(|place| ready(&plain.addr(place)));
+    nodes.push(three.start(2, &listed));
+    (0..3).for_each(|place| ready(&three.addr(place)));
     // Each node is ready after contact with one other node.
     let printed = eventually("all three see each other", || {
-        let printed = plain.command(1, &["member", "list"]).output;
+        let printed = three.command(1, &["member", "list"]).output;
         printed.contains("cluster healthy: 3 of 3").then_some(printed)
     });
     assert!(NAMES.iter().all(|name| printed.contains(name)), "{printed}");
     eventually("the cluster is healthy", || {
-        (plain.command(2, &["health", "--cluster"]).status == Some(0)).then_some(())
+        (three.command(2, &["health", "--cluster"]).status == Some(0)).then_some(())
     });
     stop(nodes);
 }
@@ -324,53 +247,53 @@ fn a_list_waits_for_all_of_it_and_another_token_never_enters() {
 /// joins through the second one.
 #[test]
 fn a_newcomer_becomes_a_voter() {
-    let plain = Plain::new();
-    let mut nodes = vec![plain.start(0, &["--bootstrap", "--promote-after", "100ms"])];
-    ready(&plain.addr(0));
-    let created = request(&plain.addr(0), TASKS, None, Some(r#"{"command":"greet","payload":{}}"#)).unwrap();
+    let three = Three::new();
+    let mut nodes = vec![three.start(0, &["--bootstrap", "--promote-after", "100ms"])];
+    ready(&three.addr(0));
+    let created = request(&three.addr(0), TASKS, None, Some(r#"{"command":"greet","payload":{}}"#)).unwrap();
     let id = created.json()["id"].as_str().expect("it has an id").to_owned();
     for place in 1..3 {
-        nodes.push(plain.start(place, &["--join", &plain.peer(place - 1), "--promote-after", "100ms"]));
-        plain.has_voters(0, place + 1);
-        ready(&plain.addr(place));
-        let read = request(&plain.addr(place), &format!("{TASKS}/{id}"), None, None).unwrap();
+        nodes.push(three.start(place, &["--join", &three.peer(place - 1), "--promote-after", "100ms"]));
+        three.has_voters(0, place + 1);
+        ready(&three.addr(place));
+        let read = request(&three.addr(place), &format!("{TASKS}/{id}"), None, None).unwrap();
         assert_eq!(read.json()["status"], "PENDING", "{read:?}");
     }
     // The same command lines work for restarts.
     stop(nodes);
-    let mut nodes = vec![plain.start(0, &["--bootstrap"])];
-    nodes.extend((1..3).map(|place| plain.start(place, &["--join", &plain.peer(place - 1)])));
-    (0..3).for_each(|place| ready(&plain.addr(place)));
-    plain.has_voters(2, 3);
+    let mut nodes = vec![three.start(0, &["--bootstrap"])];
+    nodes.extend((1..3).map(|place| three.start(place, &["--join", &three.peer(place - 1)])));
+    (0..3).for_each(|place| ready(&three.addr(place)));
+    three.has_voters(2, 3);
     stop(nodes);
 }
 
 /// Goal: nodes that wait for two others form a cluster only after an operator connects them with `codeq join`.
 #[test]
 fn introduced_nodes_found_a_cluster() {
-    let plain = Plain::new();
-    let mut nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &["--bootstrap-expect", "3"])).collect();
+    let three = Three::new();
+    let mut nodes: Vec<Codeq> = (0..3).map(|place| three.start(place, &["--bootstrap-expect", "3"])).collect();
     for (place, node) in nodes.iter_mut().enumerate() {
-        plain.waits_for(place, "1 of 3 nodes known");
+        three.waits_for(place, "1 of 3 nodes known");
         let said = node.wait_for("server.listening");
-        let where_and_how = [plain.addr(place), plain.peer(place), "codeq join ADDRESS".into()];
+        let where_and_how = [three.addr(place), three.peer(place), "codeq join ADDRESS".into()];
         assert!(where_and_how.iter().all(|text| said.contains(text)), "{said}");
     }
     // The nodes cannot know whether the task exists, so they do not respond with 404.
-    let read = request(&plain.addr(0), &format!("{TASKS}/7b06e441-4628-8000-8000-000000030000"), None, None).unwrap();
+    let read = request(&three.addr(0), &format!("{TASKS}/7b06e441-4628-8000-8000-000000030000"), None, None).unwrap();
     assert_eq!((read.status, &read.json()["code"]), (503, &"not_joined".into()), "{read:?}");
-    let printed = plain.command(1, &["member", "list"]).output;
+    let printed = three.command(1, &["member", "list"]).output;
     assert!(printed.contains("unjoined") && printed.contains("codeq join"), "{printed}");
     let [dead] = free_ports().map(|port| format!("127.0.0.1:{port}"));
-    let lost = plain.command(0, &["join", &dead]);
+    let lost = three.command(0, &["join", &dead]);
     assert_eq!((lost.status, lost.output.contains("no node answered")), (Some(3), true), "{lost:?}");
-    let joined = plain.command(0, &["join", &plain.peer(1), &dead, &plain.peer(2)]);
+    let joined = three.command(0, &["join", &three.peer(1), &dead, &three.peer(2)]);
     assert_eq!(joined.status, Some(0), "{joined:?}");
     assert!(joined.output.contains("joined: 2 of 3 addresses answered (node-b, node-c)"), "{joined:?}");
     assert!(joined.output.contains(&dead), "{joined:?}");
-    (0..3).for_each(|place| ready(&plain.addr(place)));
-    plain.has_voters(2, 3);
-    let again = plain.command(2, &["join", &plain.peer(1)]);
+    (0..3).for_each(|place| ready(&three.addr(place)));
+    three.has_voters(2, 3);
+    let again = three.command(2, &["join", &three.peer(1)]);
     assert_eq!((again.status, again.output.contains("joined already")), (Some(0), true), "{again:?}");
     stop(nodes);
 }
@@ -379,11 +302,9 @@ fn introduced_nodes_found_a_cluster() {
 /// the command name.
 #[test]
 fn the_status_of_all_is_asked_of_one() {
-    let plain = Plain::new();
-    let list = plain.list();
-    let mut nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &["--initial-cluster", &list])).collect();
-    (0..3).for_each(|place| ready(&plain.addr(place)));
-    let ask = || run(&["--endpoints", &plain.addr(0), "--timeout=5s", "status", "--all"], &[]);
+    let three = Three::new();
+    let mut nodes = three.start_all();
+    let ask = || run(&["--endpoints", &three.addr(0), "--timeout=5s", "status", "--all"], &[]);
     let all = ask();
     let row = |output: &str, name: &str| {
         let row = output.lines().find(|line| line.starts_with(name)).map(str::to_owned);
@@ -403,7 +324,7 @@ fn the_status_of_all_is_asked_of_one() {
     assert!(!row(&partial.output, "node-b").contains("not responding"), "{}", partial.output);
     // Without a majority, a list shows the data of one server and a note.
     assert_eq!(nodes.remove(1).stop(Signal::SIGKILL).status, None);
-    let listed = plain.command(0, &["task", "list", "--timeout", "5s"]);
+    let listed = three.command(0, &["task", "list", "--timeout", "5s"]);
     assert!(listed.status == Some(0) && listed.output.contains("latest changes may be missing"), "{listed:?}");
 }
 

@@ -6,8 +6,9 @@ use std::process::Command;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::backup::{TASKS, Three, ask, claim, complete, shown, stop, succeed};
+use crate::backup::{TASKS, ask, claim, complete, shown, stop, succeed};
 use crate::process::{Codeq, eventually, ready, request, run};
+use crate::three::{NAMES, Three};
 
 /// Without the scrub, only the action under test can find the damage.
 const NO_SCRUB: [&str; 2] = ["--storage-scrub-interval", "0"];
@@ -67,7 +68,7 @@ fn with_damage(three: &Three, places: &[usize], flags: &[&str]) -> (Vec<Codeq>, 
 }
 
 fn lead(three: &Three, place: usize) {
-    let args = ["leader", "transfer", &format!("node-{place}"), "--endpoints", &three.addr(0)];
+    let args = ["leader", "transfer", NAMES[place], "--endpoints", &three.addr(0)];
     eventually("the node leads", || (run(&args, &[]).status == Some(0)).then_some(()));
 }
 
@@ -91,7 +92,7 @@ fn claim_once(addr: &str) -> Value {
 /// files. Its backups and its tasks are then intact.
 #[test]
 fn a_damaged_follower_rebuilds_itself() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let (mut nodes, _) = with_damage(&three, &[1], &[]);
     let (addr, data) = (three.addr(1), three.data(1));
     let identity = std::fs::read(data.join("identity")).expect("it can be read");
@@ -114,7 +115,7 @@ fn a_damaged_follower_rebuilds_itself() {
 /// rebuilds itself once the third member is back.
 #[test]
 fn a_rebuild_waits_until_the_member_can_be_spared() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let (mut nodes, _) = with_damage(&three, &[1], &NO_SCRUB);
     lead(&three, 1);
     stop(nodes.remove(2));
@@ -122,8 +123,8 @@ fn a_rebuild_waits_until_the_member_can_be_spared() {
     let refused = run(&["snapshot", "save", &shown(&file), "--endpoints", &addr], &[]);
     assert!(refused.status != Some(0) && refused.output.contains("is damaged") && !file.exists(), "{refused:?}");
     let leader = || ask(&addr, "/cluster/leader", None).json()["name"].clone();
-    nodes[1].wait_for("transferring leadership to node-0 (full or slow disk, damaged data or full memory)");
-    eventually("the intact member leads", || (leader() == "node-0").then_some(()));
+    nodes[1].wait_for("transferring leadership to node-a (full or slow disk, damaged data or full memory)");
+    eventually("the intact member leads", || (leader() == "node-a").then_some(()));
     // The node stays ready until a health report shows it that the new leader can serve its clients.
     eventually("the damaged member is not ready", || {
         let readiness = ask(&addr, "/readyz?verbose", None);
@@ -142,7 +143,7 @@ fn a_rebuild_waits_until_the_member_can_be_spared() {
 /// Goal: a damaged leader does not pass its damage to a member that starts with an empty directory.
 #[test]
 fn a_new_member_receives_no_damage() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let (mut nodes, victims) = with_damage(&three, &[1], &NO_SCRUB);
     lead(&three, 1);
     stop(nodes.remove(2));
@@ -159,7 +160,7 @@ fn a_new_member_receives_no_damage() {
 /// drops only the damaged rows, and names their tasks.
 #[test]
 fn damage_on_all_members_leaves_the_other_tasks_available() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let (nodes, victims) = with_damage(&three, &[0, 1, 2], &NO_SCRUB);
     let addr = three.addr(0);
     for place in 0..3 {

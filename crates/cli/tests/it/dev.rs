@@ -93,13 +93,13 @@ fn it_stays_on_this_machine() {
 }
 
 /// A test cluster, as its banner describes it.
-struct Three {
+struct Banner {
     parent: Codeq,
     addrs: Vec<String>,
     processes: Vec<i32>,
 }
 
-fn start_three(directory: &str, environment: &[(&str, &str)]) -> Three {
+fn start_three(directory: &str, environment: &[(&str, &str)]) -> Banner {
     let args = ["dev", "--nodes", "3", "--http-addr", "127.0.0.1:0", "--data-dir", directory];
     let mut parent = Codeq::start(&args, environment);
     parent.wait_for("Ctrl-C stops all nodes.");
@@ -112,7 +112,7 @@ fn start_three(directory: &str, environment: &[(&str, &str)]) -> Three {
         .collect();
     let addrs = rows.iter().map(|row| row[1].trim_start_matches("http://").to_owned()).collect();
     let processes = rows.iter().map(|row| row[3].parse().expect("a process has a number")).collect();
-    Three { parent, addrs, processes }
+    Banner { parent, addrs, processes }
 }
 
 fn create(addr: &str, key: &str) -> String {

@@ -3,8 +3,9 @@
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::cluster::{Plain, TASKS};
+use crate::cluster::TASKS;
 use crate::process::{Codeq, End, eventually, ready, request};
+use crate::three::Three;
 
 fn create(addr: &str, key: &str) -> String {
     let body = format!(r#"{{"command":"mail","payload":{{}},"idempotencyKey":"{key}"}}"#);
@@ -18,23 +19,23 @@ fn create(addr: &str, key: &str) -> String {
 /// and events occur while the client is disconnected.
 #[test]
 fn events_are_followed_from_node_to_node() {
-    let plain = Plain::new();
-    let list = plain.list();
+    let three = Three::new();
+    let list = three.list();
     let listed = ["--initial-cluster", &list];
-    let mut nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &listed)).collect();
-    (0..3).for_each(|place| ready(&plain.addr(place)));
-    let all = (0..3).map(|place| plain.addr(place)).collect::<Vec<_>>().join(",");
+    let mut nodes: Vec<Codeq> = (0..3).map(|place| three.start(place, &listed)).collect();
+    (0..3).for_each(|place| ready(&three.addr(place)));
+    let all = (0..3).map(|place| three.addr(place)).collect::<Vec<_>>().join(",");
     let args = ["events", "-o", "json", "--type", "task.created", "--queue", "mail", "--endpoints", &all];
     let mut follower = Codeq::start(&args, &[]);
     eventually("somebody follows", || {
-        let metrics = request(&plain.addr(0), "/metrics", None, None).ok()?;
+        let metrics = request(&three.addr(0), "/metrics", None, None).ok()?;
         metrics.body.contains("codeq_event_streams 1").then_some(())
     });
-    let first = create(&plain.addr(1), "first");
+    let first = create(&three.addr(1), "first");
     follower.wait_for(&first);
     nodes.remove(0).stop(Signal::SIGKILL);
     let mut made = vec![first];
-    made.extend((0..20).map(|number| create(&plain.addr(1), &format!("k{number}"))));
+    made.extend((0..20).map(|number| create(&three.addr(1), &format!("k{number}"))));
     let last = made.last().expect("some were made").clone();
     follower.wait_for(&last);
     let End { output, .. } = follower.stop(Signal::SIGTERM);

@@ -2,8 +2,9 @@
 
 use nix::sys::signal::Signal;
 
-use crate::cluster::{Plain, TASKS};
+use crate::cluster::TASKS;
 use crate::process::{Codeq, eventually, ready, request};
+use crate::three::Three;
 
 /// Longer than the timeout of any test, so that a test fails if a stop waits for it.
 const DELAY: [&str; 2] = ["--drain-delay", "5m"];
@@ -12,7 +13,7 @@ const DELAY: [&str; 2] = ["--drain-delay", "5m"];
 /// this phase.
 #[test]
 fn a_member_that_stops_is_left_out_before_its_port_closes() {
-    let nodes = Plain::new();
+    let nodes = Three::new();
     let list = nodes.list();
     let start = |place| nodes.start(place, &[&["--initial-cluster", &list], &DELAY[..]].concat());
     let [first, second, third] = [0, 1, 2].map(start);

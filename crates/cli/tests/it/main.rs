@@ -39,6 +39,7 @@ mod task;
 mod tenants;
 mod terminal;
 mod test_server;
+mod three;
 mod tls;
 mod tokens;
 mod top;

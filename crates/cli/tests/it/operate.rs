@@ -6,8 +6,9 @@ use std::thread::JoinHandle;
 
 use nix::sys::signal::Signal;
 
-use crate::cluster::{Plain, TASKS, stop};
+use crate::cluster::{TASKS, stop};
 use crate::process::{Codeq, End, eventually, free_ports, ready, request};
+use crate::three::Three;
 
 /// Creates tasks until `done` is set. Every request must succeed. Returns the number of tasks.
 fn load(addr: String) -> (Arc<AtomicBool>, JoinHandle<u64>) {
@@ -34,53 +35,53 @@ fn succeeds(end: &End, text: &str) {
 /// status 0.
 #[test]
 fn one_becomes_three_and_one_again_under_load() {
-    let plain = Plain::new();
+    let three = Three::new();
     let quick = ["--promote-after", "100ms"];
-    let first = plain.start(0, &[&["--bootstrap"], &quick[..]].concat());
-    ready(&plain.addr(0));
-    let (done, creating) = load(plain.addr(0));
-    let founder = plain.peer(0);
+    let first = three.start(0, &[&["--bootstrap"], &quick[..]].concat());
+    ready(&three.addr(0));
+    let (done, creating) = load(three.addr(0));
+    let founder = three.peer(0);
     let joins = [&["--join", &*founder], &quick[..]].concat();
-    let mut second = plain.start(1, &joins);
-    let third = plain.start(2, &joins);
-    succeeds(&plain.command(0, &["wait", "--voters", "3", "--for", "100s"]), "");
-    succeeds(&plain.command(0, &["wait", "--leader", "--ready"]), "");
+    let mut second = three.start(1, &joins);
+    let third = three.start(2, &joins);
+    succeeds(&three.command(0, &["wait", "--voters", "3", "--for", "100s"]), "");
+    succeeds(&three.command(0, &["wait", "--leader", "--ready"]), "");
 
     for name in ["node-b", "node-c", "node-b"] {
-        succeeds(&plain.command(2, &["leader", "transfer", name]), &format!("{name} is the leader in term"));
+        succeeds(&three.command(2, &["leader", "transfer", name]), &format!("{name} is the leader in term"));
     }
-    let shown = plain.command(1, &["leader"]);
+    let shown = three.command(1, &["leader"]);
     succeeds(&shown, "Leader  Term  Since  Public URL\nnode-b  ");
-    let stepped = plain.command(0, &["leader", "step-down", "--hold", "1m"]);
+    let stepped = three.command(0, &["leader", "step-down", "--hold", "1m"]);
     assert!(stepped.status == Some(0) && !stepped.output.contains("node-b"), "{stepped:?}");
-    succeeds(&plain.command(0, &["leader", "transfer", "node-a"]), "node-a is the leader");
+    succeeds(&three.command(0, &["leader", "transfer", "node-a"]), "node-a is the leader");
 
     succeeds(
-        &plain.command(1, &["check", "quorum", "--node", "node-c"]),
+        &three.command(1, &["check", "quorum", "--node", "node-c"]),
         "PASS without node-c 2 of 3 voters available",
     );
-    let removed = plain.command(1, &["member", "remove", "node-c"]);
+    let removed = three.command(1, &["member", "remove", "node-c"]);
     succeeds(
         &removed,
         "node-c was removed: 2 voters remain, 2 are needed for a quorum; the cluster tolerates no failure",
     );
     let end = third.end();
     assert_eq!(end.status, Some(7), "{}", end.output);
-    let again = plain.start(2, &joins).end();
+    let again = three.start(2, &joins).end();
     assert!(again.status == Some(7) && again.output.contains("with an empty data directory"), "{again:?}");
 
     second.wait_for("raft.leader.elected");
-    succeeds(&plain.command(1, &["leave"]), "the server has left the cluster and stops; node-a is the leader");
+    succeeds(&three.command(1, &["leave"]), "the server has left the cluster and stops; node-a is the leader");
     let end = second.end();
     assert_eq!(end.status, Some(0), "{}", end.output);
-    let again = plain.start(1, &joins).end();
+    let again = three.start(1, &joins).end();
     assert!(again.status == Some(7) && again.output.contains("left"), "{again:?}");
-    plain.has_voters(0, 1);
+    three.has_voters(0, 1);
 
     done.store(true, Ordering::Relaxed);
     let created = creating.join().expect("no creation failed");
     assert!(created > 0);
-    let last = plain.command(0, &["member", "remove", "node-a", "--force"]);
+    let last = three.command(0, &["member", "remove", "node-a", "--force"]);
     assert!(last.status == Some(4) && last.output.contains("no voter left"), "{last:?}");
     stop(vec![first]);
 }
@@ -89,47 +90,45 @@ fn one_becomes_three_and_one_again_under_load() {
 /// can be removed, and learns of its removal when it restarts. Without a majority, queries fail with exit status 3.
 #[test]
 fn what_would_cost_the_majority_is_refused() {
-    let plain = Plain::new();
-    let list = plain.list();
-    let mut nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &["--initial-cluster", &list])).collect();
-    (0..3).for_each(|place| ready(&plain.addr(place)));
+    let three = Three::new();
+    let mut nodes = three.start_all();
     // A member that is still behind would fail the check below before its death is noticed.
-    assert_eq!(plain.command(0, &["wait", "--ready", "--voters", "3"]).status, Some(0));
+    assert_eq!(three.command(0, &["wait", "--ready", "--voters", "3"]).status, Some(0));
     assert_eq!(nodes.remove(2).stop(Signal::SIGKILL).status, None);
     eventually("it is taken for dead", || {
-        let asked = plain.command(0, &["check", "quorum", "--node", "node-b"]);
+        let asked = three.command(0, &["check", "quorum", "--node", "node-b"]);
         let said = "FAIL without node-b shard 0 would lose its quorum: 1 of 3 voters available, 2 needed";
         (asked.status == Some(6) && asked.output.contains(said)).then_some(())
     });
-    let refused = plain.command(0, &["member", "remove", "node-b"]);
+    let refused = three.command(0, &["member", "remove", "node-b"]);
     let sentence = "shard 0 would lose its quorum: 1 of 2 voters available, 2 needed (status 409)";
     assert!(refused.status == Some(4) && refused.output.contains(sentence), "{refused:?}");
-    assert_eq!(plain.command(1, &["leave"]).status, Some(4));
-    let unknown = plain.command(1, &["member", "remove", "node-x"]);
+    assert_eq!(three.command(1, &["leave"]).status, Some(4));
+    let unknown = three.command(1, &["member", "remove", "node-x"]);
     assert!(unknown.status == Some(1) && unknown.output.contains("no member node-x"), "{unknown:?}");
-    let unreachable = plain.command(1, &["leader", "transfer", "node-c"]);
+    let unreachable = three.command(1, &["leader", "transfer", "node-c"]);
     assert!(unreachable.status == Some(1) && unreachable.output.contains("cannot be reached"), "{unreachable:?}");
 
-    succeeds(&plain.command(0, &["member", "remove", "node-c"]), "node-c was removed");
-    let told = plain.start(2, &["--initial-cluster", &list]).end();
+    succeeds(&three.command(0, &["member", "remove", "node-c"]), "node-c was removed");
+    let told = three.start(2, &["--initial-cluster", &three.list()]).end();
     assert_eq!(told.status, Some(7), "{}", told.output);
     assert!(told.output.contains("node-c was removed from the cluster"), "{}", told.output);
 
     let [nobody] = free_ports().map(|port| format!("127.0.0.1:{port}"));
     let which =
-        crate::process::run(&["which-endpoint"], &[("CODEQ_ENDPOINTS", &format!("{nobody},{}", plain.addr(1)))]);
-    succeeds(&which, &plain.addr(1));
+        crate::process::run(&["which-endpoint"], &[("CODEQ_ENDPOINTS", &format!("{nobody},{}", three.addr(1)))]);
+    succeeds(&which, &three.addr(1));
     assert!(
         which.output.contains("the first of 2 endpoints that responds") && which.output.contains("is the leader"),
         "{which:?}"
     );
     assert_eq!(nodes.remove(1).stop(Signal::SIGKILL).status, None);
     let alone = eventually("the leader is lost", || {
-        let asked = plain.command(0, &["leader"]);
+        let asked = three.command(0, &["leader"]);
         asked.output.contains("quorum lost").then_some(asked)
     });
     assert_eq!(alone.status, Some(3), "{alone:?}");
-    let waited = plain.command(0, &["wait", "--leader", "--for", "300ms"]);
+    let waited = three.command(0, &["wait", "--leader", "--for", "300ms"]);
     assert!(waited.status == Some(3) && waited.output.contains("quorum lost"), "{waited:?}");
     drop(nodes);
 }
@@ -137,20 +136,20 @@ fn what_would_cost_the_majority_is_refused() {
 /// Goal: `member add` adds a node by its address, and `members --watch` shows the change.
 #[test]
 fn a_waiting_node_is_added() {
-    let plain = Plain::new();
-    let first = plain.start(0, &["--bootstrap", "--promote-after", "100ms"]);
-    ready(&plain.addr(0));
-    let endpoint = plain.addr(0);
+    let three = Three::new();
+    let first = three.start(0, &["--bootstrap", "--promote-after", "100ms"]);
+    ready(&three.addr(0));
+    let endpoint = three.addr(0);
     let mut watching = Codeq::start(&["member", "list", "--watch", "--endpoints", &endpoint], &[]);
     watching.wait_for("single node");
-    let second = plain.start(1, &["--initial-cluster-state", "existing"]);
-    eventually("it waits", || request(&plain.addr(1), "/readyz", None, None).ok());
-    succeeds(&plain.command(0, &["member", "add", &plain.peer(1)]), "node-b is a member");
-    succeeds(&plain.command(0, &["member", "add", &plain.peer(1)]), "node-b is a member");
-    plain.has_voters(1, 2);
+    let second = three.start(1, &["--initial-cluster-state", "existing"]);
+    eventually("it waits", || request(&three.addr(1), "/readyz", None, None).ok());
+    succeeds(&three.command(0, &["member", "add", &three.peer(1)]), "node-b is a member");
+    succeeds(&three.command(0, &["member", "add", &three.peer(1)]), "node-b is a member");
+    three.has_voters(1, 2);
     watching.wait_for("node-b");
     let [nobody] = free_ports().map(|port| format!("127.0.0.1:{port}"));
-    let dead = plain.command(0, &["member", "add", &nobody]);
+    let dead = three.command(0, &["member", "add", &nobody]);
     assert!(dead.status == Some(3) && dead.output.contains(&format!("not added: {nobody}: ")), "{dead:?}");
     assert!(dead.output.contains("hint: start the node without a cluster"), "{dead:?}");
     stop(vec![first, second]);
@@ -160,39 +159,39 @@ fn a_waiting_node_is_added() {
 /// zone, and `version --all` prints all versions.
 #[test]
 fn a_machine_is_replaced() {
-    let plain = Plain::new();
+    let three = Three::new();
     let quick = ["--promote-after", "100ms", "--health-interval", "200ms"];
-    let first = plain.start(0, &[&["--bootstrap"], &quick[..]].concat());
-    ready(&plain.addr(0));
-    let founder = plain.peer(0);
-    let second = plain.start(1, &[&["--join", &*founder, "--zone", "dc2"], &quick[..]].concat());
-    plain.has_voters(0, 2);
-    let third = plain.start(2, &[&["--initial-cluster-state", "existing", "--zone", "dc3"], &quick[..]].concat());
-    eventually("it waits", || request(&plain.addr(2), "/readyz", None, None).ok());
-    let voter = plain.command(0, &["member", "replace", "node-a", &plain.peer(1)]);
+    let first = three.start(0, &[&["--bootstrap"], &quick[..]].concat());
+    ready(&three.addr(0));
+    let founder = three.peer(0);
+    let second = three.start(1, &[&["--join", &*founder, "--zone", "dc2"], &quick[..]].concat());
+    three.has_voters(0, 2);
+    let third = three.start(2, &[&["--initial-cluster-state", "existing", "--zone", "dc3"], &quick[..]].concat());
+    eventually("it waits", || request(&three.addr(2), "/readyz", None, None).ok());
+    let voter = three.command(0, &["member", "replace", "node-a", &three.peer(1)]);
     let said = "node-b is already a voter and cannot replace another member";
     assert!(voter.status == Some(1) && voter.output.contains(said), "{voter:?}");
-    plain.has_voters(0, 2);
-    let unknown = plain.command(0, &["member", "replace", "node-x", &plain.peer(2)]);
+    three.has_voters(0, 2);
+    let unknown = three.command(0, &["member", "replace", "node-x", &three.peer(2)]);
     assert!(unknown.status == Some(1) && unknown.output.contains("no member node-x"), "{unknown:?}");
     succeeds(
-        &plain.command(0, &["member", "replace", "node-b", &plain.peer(2)]),
+        &three.command(0, &["member", "replace", "node-b", &three.peer(2)]),
         "node-c has replaced node-b: 2 of 2 voters available",
     );
     assert_eq!(second.end().status, Some(7));
-    plain.has_voters(0, 2);
+    three.has_voters(0, 2);
     eventually("its zone is known", || {
-        let members = plain.command(0, &["member", "list"]).output;
+        let members = three.command(0, &["member", "list"]).output;
         members.lines().any(|line| line.starts_with("node-c") && line.contains("  dc3  ")).then_some(())
     });
-    succeeds(&plain.command(0, &["leader", "transfer", "--zone", "dc3"]), "node-c is the leader in term");
-    let nowhere = plain.command(0, &["leader", "transfer", "--zone", "dc4"]);
+    succeeds(&three.command(0, &["leader", "transfer", "--zone", "dc3"]), "node-c is the leader in term");
+    let nowhere = three.command(0, &["leader", "transfer", "--zone", "dc4"]);
     assert!(nowhere.status == Some(1) && nowhere.output.contains("no voter in zone dc4"), "{nowhere:?}");
     let version = env!("CARGO_PKG_VERSION");
-    let all = plain.command(2, &["version", "--all"]);
+    let all = three.command(2, &["version", "--all"]);
     succeeds(&all, &format!("node-a  {version}"));
     succeeds(&all, &format!("node-c  {version}"));
-    let late = request(&plain.addr(0), "/cluster/leader/transfer?wait=0", None, Some("{}")).expect("it answers");
+    let late = request(&three.addr(0), "/cluster/leader/transfer?wait=0", None, Some("{}")).expect("it answers");
     assert!(late.status == 504 && late.json()["code"] == "outcome_unknown", "{late:?}");
     stop(vec![first, third]);
 }

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use harness::Client;
 use serde_json::{Value, json};
 
-use crate::backup::{TASKS, Three, ask, claim, complete, shown, stop};
+use crate::backup::{TASKS, ask, claim, complete, shown, stop};
 use crate::process::{Codeq, Signal, eventually, ready, request};
+use crate::three::Three;
 
 const MIB: u64 = 1 << 20;
 
@@ -116,7 +117,7 @@ fn a_flooded_node_refuses_in_time_and_recovers() {
 /// Goal: the smallest member decides for all, but only while it runs.
 #[test]
 fn one_member_without_memory_stops_new_tasks() {
-    let three = Three::new();
+    let three = Three::with_two_shards();
     let mut nodes = three.start_all();
     stop(nodes.pop().expect("there are three"));
     // Without a smaller cache, the payloads stay in memory.
@@ -125,7 +126,7 @@ fn one_member_without_memory_stops_new_tasks() {
     (0..3).for_each(|place| ready(&three.addr(place)));
     let create = || request(&addr, TASKS, None, Some(&large)).ok();
     let refused = eventually("tasks are refused", || create().filter(|answer| answer.status == 507));
-    assert!(refused.body.contains("the memory of member node-2"), "{refused:?}");
+    assert!(refused.body.contains("the memory of member node-c"), "{refused:?}");
     small.wait_for("alarm memory-critical raised");
     assert_eq!(metric(&addr, r#"codeq_alarms{kind="memory-low"}"#), 1);
     assert_eq!(complete(&addr, &claim(&addr, "flood")).status, 200);

@@ -1,7 +1,8 @@
 //! Roles in a cluster of three: permissions at the leader and at a follower, and the audit log.
 
-use crate::cluster::{Plain, stop};
+use crate::cluster::stop;
 use crate::process::{Codeq, eventually, ready, run, send};
+use crate::three::Three;
 
 /// Each role with the SHA-256 of its token. The token equals the name of the role.
 const ROLES: [(&str, &str); 5] = [
@@ -47,28 +48,28 @@ const ROUTES: [(&str, &str, &str, &[&str]); 21] = [
 /// action of an operator with its name, target and result.
 #[test]
 fn each_role_opens_the_same_at_every_node() {
-    let plain = Plain::new();
+    let three = Three::new();
     let folder = tempfile::tempdir().expect("a folder can be made");
     let path = |name: &str| folder.path().join(name).display().to_string();
     let lines = ROLES.map(|(role, digest)| format!("{role} {role} {digest}\n")).concat();
     std::fs::write(path("tokens"), lines).expect("it can be written");
-    let (tokens, list) = (path("tokens"), plain.list());
+    let (tokens, list) = (path("tokens"), three.list());
     let more = ["--initial-cluster", &list, "--tokens-file", &tokens];
-    let mut nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &more)).collect();
-    (0..3).for_each(|place| ready(&plain.addr(place)));
+    let mut nodes: Vec<Codeq> = (0..3).map(|place| three.start(place, &more)).collect();
+    (0..3).for_each(|place| ready(&three.addr(place)));
     let leads = |place: usize| {
-        send("GET", &plain.addr(place), "/cluster/leader-check", None, "").is_ok_and(|answer| answer.status == 200)
+        send("GET", &three.addr(place), "/cluster/leader-check", None, "").is_ok_and(|answer| answer.status == 200)
     };
     let leader = eventually("somebody leads", || (0..3).find(|place| leads(*place)));
     for place in [leader, (leader + 1) % 3] {
         for (method, route, body, may) in ROUTES {
             for (role, _) in ROLES {
-                let answer = send(method, &plain.addr(place), route, Some(role), body).expect("it answers");
+                let answer = send(method, &three.addr(place), route, Some(role), body).expect("it answers");
                 let is_refused = answer.status == 403 && answer.body.contains("operator_required");
                 assert_eq!(!is_refused, may.contains(&role), "{role} at {place}: {method} {route}: {answer:?}");
             }
             for (token, code) in [(None, "missing_credentials"), (Some("stranger"), "invalid_credentials")] {
-                let answer = send(method, &plain.addr(place), route, token, body).expect("it answers");
+                let answer = send(method, &three.addr(place), route, token, body).expect("it answers");
                 assert!(answer.status == 401 && answer.body.contains(code), "{method} {route}: {answer:?}");
             }
         }
@@ -76,7 +77,7 @@ fn each_role_opens_the_same_at_every_node() {
 
     let follower = (leader + 1) % 3;
     let as_role = |role: &str, args: &[&str]| {
-        run(&[args, &["--endpoints", &plain.addr(follower)]].concat(), &[("CODEQ_TOKEN", role)])
+        run(&[args, &["--endpoints", &three.addr(follower)]].concat(), &[("CODEQ_TOKEN", role)])
     };
     let refused = as_role("viewer", &["leader", "transfer"]);
     assert!(refused.status == Some(5) && refused.output.contains("role operator or admin"), "{refused:?}");

@@ -7,21 +7,20 @@ use nix::sys::signal::Signal;
 use proto::worker::{Heartbeat, Hello, Ready, ServerEvent, WorkerEvent};
 
 use crate::call::Call;
-use crate::cluster::{Plain, TASKS, stop};
-use crate::process::{Codeq, eventually, ready, request};
+use crate::cluster::{TASKS, stop};
+use crate::process::{eventually, request};
+use crate::three::Three;
 
 /// Goal: requests for tasks outlive the leader. The new leader serves all of them, on the same connections.
 #[tokio::test]
 async fn requests_for_tasks_outlive_the_leader() {
-    let plain = Plain::new();
-    let list = plain.list();
-    let mut nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &["--initial-cluster", &list])).collect();
-    (0..3).for_each(|place| ready(&plain.addr(place)));
+    let three = Three::new();
+    let mut nodes = three.start_all();
     let leads = |place: &usize| {
-        request(&plain.addr(*place), "/cluster/leader-check", None, None).is_ok_and(|answer| answer.status == 200)
+        request(&three.addr(*place), "/cluster/leader-check", None, None).is_ok_and(|answer| answer.status == 200)
     };
     let leader = eventually("somebody leads", || (0..3).find(leads));
-    let follower = plain.addr((leader + 1) % 3);
+    let follower = three.addr((leader + 1) % 3);
     let addr: SocketAddr = follower.parse().expect("it is an address");
 
     let mut streams = Vec::new();

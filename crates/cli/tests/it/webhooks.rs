@@ -4,8 +4,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc;
 
-use crate::cluster::{Plain, stop};
+use crate::cluster::stop;
 use crate::process::{Codeq, Signal, eventually, ready, request};
+use crate::three::Three;
 use crate::vocabulary::words;
 
 /// Answers each call with the next status and asks for a delay of an hour. Returns the URL and the bodies.
@@ -31,19 +32,19 @@ fn receiver(statuses: [u16; 3]) -> (String, mpsc::Receiver<String>) {
 /// Goal: a result that waits survives the loss of the leader, filters send it again, and the nodes show one secret.
 #[test]
 fn a_waiting_result_survives_the_leader_and_is_sent_again() {
-    let (plain, folder) = (Plain::new(), tempfile::tempdir().unwrap());
-    let (list, keys) = (plain.list(), folder.path().join("keys"));
+    let (three, folder) = (Three::new(), tempfile::tempdir().unwrap());
+    let (list, keys) = (three.list(), folder.path().join("keys"));
     std::fs::write(&keys, "a key of more than 24 bytes").unwrap();
     let mut flags = words("--shards 1 --webhook-targets 127.0.0.1/32");
     flags.extend(["--initial-cluster", &list, "--webhook-tenant-keys-file", keys.to_str().unwrap()]);
-    let mut nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &flags)).collect();
-    (0..3).for_each(|place| ready(&plain.addr(place)));
+    let mut nodes: Vec<Codeq> = (0..3).map(|place| three.start(place, &flags)).collect();
+    (0..3).for_each(|place| ready(&three.addr(place)));
     let leads = |place: &usize| {
-        request(&plain.addr(*place), "/cluster/leader-check", None, None).is_ok_and(|answer| answer.status == 200)
+        request(&three.addr(*place), "/cluster/leader-check", None, None).is_ok_and(|answer| answer.status == 200)
     };
     let leader = eventually("a node leads", || (0..3).find(leads));
     let output = |place, line: &str| {
-        let end = plain.command(place, &words(line));
+        let end = three.command(place, &words(line));
         assert_eq!(end.status, Some(0), "{line}: {end:?}");
         end.output.trim().to_owned()
     };

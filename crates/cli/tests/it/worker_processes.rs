@@ -2,8 +2,9 @@
 
 use nix::sys::signal::Signal;
 
-use crate::cluster::{Plain, TASKS, stop};
+use crate::cluster::{TASKS, stop};
 use crate::process::{Codeq, eventually, ready, request};
+use crate::three::Three;
 
 /// Sends a claim of the process `host-N:1`, and returns the status.
 fn claim(addr: &str, number: usize, wait_seconds: u32) -> u16 {
@@ -18,33 +19,33 @@ fn claim(addr: &str, number: usize, wait_seconds: u32) -> u16 {
 /// reaches a node that was away, even if the node that received the order has gone.
 #[test]
 fn every_node_lists_and_drains_every_process() {
-    let plain = Plain::new();
-    let list = plain.list();
-    let start = |place| plain.start(place, &["--initial-cluster", &list, "--health-interval", "500ms"]);
+    let three = Three::new();
+    let list = three.list();
+    let start = |place| three.start(place, &["--initial-cluster", &list, "--health-interval", "500ms"]);
     let mut nodes: Vec<Codeq> = (0..3).map(start).collect();
-    (0..3).for_each(|place| ready(&plain.addr(place)));
-    let addr = plain.addr(1);
+    (0..3).for_each(|place| ready(&three.addr(place)));
+    let addr = three.addr(1);
     (1..300).for_each(|number| assert_eq!(claim(&addr, number, 0), 204));
     let waiting = std::thread::spawn(move || claim(&addr, 0, 30));
     eventually("another node lists all processes", || {
-        let listed = request(&plain.addr(0), "/v1/codeq/workers", None, None).ok()?.json();
+        let listed = request(&three.addr(0), "/v1/codeq/workers", None, None).ok()?.json();
         let all = listed["workers"][0]["instances"].as_array()?;
         (all.len() == 300 && all[0]["waiting"] == 1 && all[0]["nodes"][0] == "node-b").then_some(())
     });
     let drain = |number: usize| {
         let path = format!("/v1/codeq/workers/host-{number}:1/drain");
-        assert_eq!(request(&plain.addr(0), &path, None, Some("{}")).expect("it answers").status, 202);
+        assert_eq!(request(&three.addr(0), &path, None, Some("{}")).expect("it answers").status, 202);
     };
     drain(0);
     assert_eq!(waiting.join().expect("it does not panic"), 409);
 
     nodes.remove(2).stop(Signal::SIGTERM);
     drain(1);
-    eventually("the second node has the order", || (claim(&plain.addr(1), 1, 0) == 409).then_some(()));
+    eventually("the second node has the order", || (claim(&three.addr(1), 1, 0) == 409).then_some(()));
     nodes.remove(0).stop(Signal::SIGKILL);
     nodes.push(start(2));
-    ready(&plain.addr(2));
-    eventually("the third node has the order", || (claim(&plain.addr(2), 1, 0) == 409).then_some(()));
-    eventually("other processes still claim", || (claim(&plain.addr(2), 2, 0) == 204).then_some(()));
+    ready(&three.addr(2));
+    eventually("the third node has the order", || (claim(&three.addr(2), 1, 0) == 409).then_some(()));
+    eventually("other processes still claim", || (claim(&three.addr(2), 2, 0) == 204).then_some(()));
     stop(nodes);
 }
