@@ -53,11 +53,6 @@ pub(crate) fn build_crawl(is_optimised: bool) -> Result<PathBuf> {
     built(&root(), if is_optimised { &["build", "--release", "--package", "crawl"] } else { &like_tests }, "crawl")
 }
 
-/// Builds the benchmark server that returns fixed responses, and returns its path.
-pub(crate) fn build_bare() -> Result<PathBuf> {
-    built(&root(), &["bench", "--no-run", "--package", "codeq", "--bench", "bare"], "bare")
-}
-
 /// Builds a program from these sources and returns its path.
 pub(crate) fn built(source: &Path, arguments: &[&str], target: &str) -> Result<PathBuf> {
     built_with(source, arguments, target, &[])

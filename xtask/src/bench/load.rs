@@ -13,18 +13,21 @@ pub(crate) struct Load {
     pub(crate) workload: &'static str,
     pub(crate) connections: u32,
     pub(crate) commands: u32,
-    /// Number of fairness keys.
-    pub(crate) keys: Option<u32>,
     pub(crate) payload_bytes: u32,
-    /// Tasks that exist before the measurement.
-    pub(crate) prefill: u64,
     pub(crate) duration: Duration,
     /// Total requests per second, independent of the responses. `None`: each connection waits for its response.
     pub(crate) rate: Option<u64>,
-    /// Reads every acknowledged task back after the run. The run fails if a task is missing.
-    pub(crate) verify: bool,
-    pub(crate) token: Option<&'static str>,
 }
+
+/// The default load of the sections.
+pub(crate) const CYCLES: Load = Load {
+    workload: "cycle",
+    connections: 32,
+    commands: 1,
+    payload_bytes: 16,
+    duration: Duration::from_secs(5),
+    rate: None,
+};
 
 /// The figures of a run.
 pub(crate) struct Figures(Value);
@@ -33,19 +36,14 @@ impl Load {
     /// Runs the load generator against a server.
     ///
     /// # Errors
-    /// Fails if a request fails or an acknowledged task is missing.
+    /// Fails if a request fails.
     pub(crate) fn run(&self, codeq: &Path, url: &str) -> Result<Figures> {
         let mut command = Command::new(codeq);
-        command.args(["bench", "--json", "--url", url, "--workload", self.workload]);
+        command.args(["bench", "--json", "--no-verify", "--url", url, "--workload", self.workload]);
         command.arg(format!("--connections={}", self.connections)).arg(format!("--commands={}", self.commands));
-        command.arg(format!("--payload={}", self.payload_bytes)).arg(format!("--prefill={}", self.prefill));
+        command.arg(format!("--payload={}", self.payload_bytes));
         command.arg(format!("--duration={}ms", self.duration.as_millis()));
         command.args(self.rate.map(|rate| format!("--rate={rate}")));
-        command.args(self.keys.map(|keys| format!("--keys={keys}")));
-        command.envs(self.token.map(|token| ("CODEQ_TOKEN", token)));
-        if !self.verify {
-            command.arg("--no-verify");
-        }
         let output = command.output().context("cannot run codeq bench")?;
         ensure!(output.status.success(), "{command:?} failed:\n{}", String::from_utf8_lossy(&output.stderr));
         let figures = Figures(serde_json::from_slice(&output.stdout).context("codeq bench does not print JSON")?);
@@ -61,11 +59,6 @@ impl Figures {
 
     pub(crate) fn cycles(&self) -> Result<u64> {
         self.0["cycles"].as_u64().context("the figures have no cycles")
-    }
-
-    /// Returns the syncs of the server's log per operation.
-    pub(crate) fn syncs_per_operation(&self) -> Result<f64> {
-        self.0["syncsPerOperation"].as_f64().context("the figures have no syncsPerOperation")
     }
 
     /// Returns a latency in milliseconds. `kind`: `create`, `claim`, `complete`, `read` or `hand_over`. `at`: `p50`,

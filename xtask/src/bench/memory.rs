@@ -10,8 +10,7 @@ use harness::Server;
 use serde_json::json;
 use system_tests::load::{fill, fill_with};
 
-use crate::bench::load::{Load, thousands};
-use crate::bench::sections::CYCLES;
+use crate::bench::load::{CYCLES, Load, thousands};
 use crate::bench::setup::{Bench, WAITING_PAYLOAD_BYTES, note};
 use crate::programs::start;
 

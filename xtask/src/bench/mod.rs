@@ -1,24 +1,19 @@
 //! `cargo xtask bench`: runs benchmarks on one machine and prints their figures as Markdown.
 //!
-//! Without `--only`, the output is the part "Results" of `docs/benchmarks.md`. The other sections are for developers:
-//! they show each round, and the target that a change should keep. The command does not check any figure, because a
-//! shared machine is no reliable test.
+//! Without `--only`, the output is the part "Results" of `docs/benchmarks.md`. The command does not check any figure,
+//! because a shared machine is no reliable test.
 
 mod batches;
 mod crawl;
-mod dashboards;
+mod earlier;
 mod failover;
 mod libraries;
-mod lists;
 mod load;
 mod memory;
 mod paging;
-mod pairs;
 mod peers;
 mod probe;
 mod quotas;
-mod redrive;
-mod sections;
 mod setup;
 mod shards;
 mod slow_disks;
@@ -27,7 +22,7 @@ mod three;
 
 use std::path::PathBuf;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::bench::setup::{Bench, note};
@@ -57,8 +52,6 @@ enum Section {
     /// Compare codeq with Redis, beanstalkd, NATS and RabbitMQ, on one node and on three. Installs them if they are
     /// missing.
     Peers,
-    /// Measure only the three ratios of that comparison.
-    Ratios,
     /// Compare each SDK with the libraries of its language. Installs the languages if they are missing.
     Sdks,
     /// Compare Celery on codeq with Celery on Redis.
@@ -81,32 +74,10 @@ enum Section {
     Batches,
     /// Crawl 100,000 folders with a growing batch while leaders and workers are killed, and measure other requests.
     Crawl,
-    /// Compare codeq with an HTTP server that returns fixed responses.
-    Ratio,
-    /// Compare the SDK's worker and producer with plain connections.
-    Sdk,
     /// Compare this version with an earlier one.
     Earlier,
-    /// Compare tasks that have limits with tasks that have none.
-    Limits,
-    /// Measure by number of connections, queues and shards.
-    Table,
-    /// Compare claims from a long queue with claims from a short one.
-    Backlog,
-    /// Measure the restart after SIGKILL with many waiting tasks.
-    Restart,
-    /// Measure the time from a task's creation to the response of the waiting worker.
-    LongPoll,
-    /// Measure list requests under load, and their effect on the load.
-    Lists,
-    /// Measure the redrive of 100,000 dead letters under load, and its effect on the load.
-    Redrive,
-    /// Measure the effect of three open dashboards on the load. Requires Chromium and Node.js.
-    Dashboards,
     /// Compare three nodes with one.
     Three,
-    /// Compare reads at a follower with reads at the leader.
-    FollowerReads,
     /// Compare four shards with one, with and without a processor quota for each thread. Requires root.
     Shards,
 }
@@ -159,7 +130,6 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
 fn measure(section: Section, bench: &Bench, args: &BenchArgs) -> Result<String> {
     match section {
         Section::Peers => peers::peers(bench),
-        Section::Ratios => peers::ratios(bench),
         Section::Processor => threads::processor(bench),
         Section::Sdks => libraries::sdks(bench),
         Section::Celery => libraries::celery(bench),
@@ -171,22 +141,8 @@ fn measure(section: Section, bench: &Bench, args: &BenchArgs) -> Result<String> 
         Section::OtherQueue => paging::other_queue(bench, &args.sizes),
         Section::Batches => batches::batches(bench),
         Section::Crawl => crawl::crawl(bench),
-        Section::Ratio => pairs::bare(bench),
-        Section::Sdk => pairs::sdk(bench),
-        Section::Earlier => match &args.earlier {
-            Some(path) => Ok(format!("{}\n{}", pairs::earlier(bench, path)?, three::against_earlier(bench, path)?)),
-            None => Ok(String::new()),
-        },
-        Section::Limits => pairs::limits(bench),
-        Section::Table => sections::table(bench),
-        Section::Backlog => sections::backlog(bench),
-        Section::Restart => sections::restart(bench),
-        Section::LongPoll => sections::long_poll(bench),
-        Section::Lists => lists::lists(bench),
-        Section::Redrive => redrive::redrive(bench),
-        Section::Dashboards => dashboards::dashboards(bench),
+        Section::Earlier => earlier::earlier(bench, args.earlier.as_deref().context("--earlier is missing")?),
         Section::Three => three::against_one(bench),
-        Section::FollowerReads => three::follower_reads(bench),
         Section::Shards => shards::shards(bench),
     }
 }

@@ -118,7 +118,7 @@ fn length(bench: &Bench) -> (usize, u32) {
 
 /// Runs systems in turn, on one node and on three, so that a change in the machine's speed affects all of them. Returns
 /// the time of a sync too, in milliseconds.
-fn measure(bench: &Bench, is_chosen: fn(&str, u8) -> bool) -> Result<(Runs, f64)> {
+fn measure(bench: &Bench) -> Result<(Runs, f64)> {
     let folder = build(bench)?;
     let (rounds, seconds) = length(bench);
     let mut runs = Runs::default();
@@ -126,7 +126,7 @@ fn measure(bench: &Bench, is_chosen: fn(&str, u8) -> bool) -> Result<(Runs, f64)
     for round in 1..=rounds {
         for nodes in [1, 3] {
             note(&format!("peers: round {round}, {nodes} node(s)"));
-            let chosen = SYSTEMS.iter().filter(|system| system.nodes.contains(&nodes) && is_chosen(system.name, nodes));
+            let chosen = SYSTEMS.iter().filter(|system| system.nodes.contains(&nodes));
             let names: Vec<&str> = chosen.map(|system| system.name).collect();
             let mut command = Command::new(folder.join("peers"));
             command.args(["--json", "--rounds=1", &format!("--nodes={nodes}"), &format!("--seconds={seconds}")]);
@@ -139,19 +139,10 @@ fn measure(bench: &Bench, is_chosen: fn(&str, u8) -> bool) -> Result<(Runs, f64)
     Ok((runs, median(fsyncs)))
 }
 
-/// Runs only the systems of [`RATIOS`].
-pub(super) fn ratios(bench: &Bench) -> Result<String> {
-    install(&NEEDS[..2])?;
-    let (runs, _) = measure(bench, |name, nodes| {
-        RATIOS.iter().any(|&(ours, theirs, of_nodes, _)| of_nodes == nodes && [ours, theirs].contains(&name))
-    })?;
-    Ok(format!("### Ratios to other task queues\n\n{}", runs.ratios()?))
-}
-
 /// Runs all systems.
 pub(super) fn peers(bench: &Bench) -> Result<String> {
     install(NEEDS)?;
-    let ((rounds, seconds), (runs, fsync_ms)) = (length(bench), measure(bench, |_, _| true)?);
+    let ((rounds, seconds), (runs, fsync_ms)) = (length(bench), measure(bench)?);
     Ok(format!(
         "### Other task queues\n\n\
          Cycles per second: medians of {rounds} runs of {seconds} s. A sync takes {fsync_ms:.2} ms.\n{}.\n\n{}\n{}\n\

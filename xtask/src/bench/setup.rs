@@ -32,12 +32,7 @@ impl Bench {
         let data = self.folder.within(name);
         // Delete the data of the previous run.
         let _ = std::fs::remove_dir_all(&data);
-        self.restart(name, options)
-    }
-
-    /// Starts a server on the existing data directory `name`.
-    pub(super) fn restart(&self, name: &str, options: &[&str]) -> Result<Server> {
-        programs::start(&self.codeq, &self.folder.within(name), options)
+        programs::start(&self.codeq, &data, options)
     }
 
     /// Returns a task with a payload of `WAITING_PAYLOAD_BYTES` for the queue that the load generator also uses.

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use crate::bench::load::{Load, median, thousands};
+use crate::bench::load::{CYCLES, Load, median, thousands};
 use crate::bench::quotas::{Limited, PERIOD, QUOTA};
-use crate::bench::sections::CYCLES;
 use crate::bench::setup::{Bench, note};
 use crate::bench::threads::ThreadTimes;
 

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use system_tests::cluster::{Ailments, Cluster, NODES};
 
-use crate::bench::load::{Load, thousands};
-use crate::bench::sections::CYCLES;
+use crate::bench::load::{CYCLES, Load, thousands};
 use crate::bench::setup::{Bench, note};
 use crate::bench::three::{all_urls, url};
 

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use harness::Server;
 
-use crate::bench::load::{Load, median, thousands};
-use crate::bench::sections::CYCLES;
+use crate::bench::load::{CYCLES, Load, median, thousands};
 use crate::bench::setup::{Bench, note};
 
 const ROUNDS: usize = 3;
