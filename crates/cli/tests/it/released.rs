@@ -16,8 +16,12 @@
 //! `testdata/format-3-first.tar.gz` is from the first commit that wrote format 3, 802e01b. It has resident, dormant and
 //! closed batches, stored results, and delays above the maximum of the backoff.
 //!
-//! `testdata/format-4.tar.gz` is from commit 95eac17. It has ended tasks whose payloads have stayed in their table, and
-//! stored bytes with their quotas.
+//! `testdata/format-4.tar.gz` is from 0.5.0 (commit 0bc8750). Its checkpoints and its log both have spread queues,
+//! reruns, children, owners of schedules, values and quotas of stored bytes. `reads` in `expected.json` has the path,
+//! the body and the response of requests for values.
+//!
+//! `testdata/format-4-first.tar.gz` is from the first commit that wrote format 4, 95eac17. It has ended tasks whose
+//! payloads have stayed in their table, and stored bytes with their quotas.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -46,7 +50,7 @@ const KEPT: [&str; 10] = [
 ];
 
 /// The archives, by the part of their name that follows `format-`.
-const FORMATS: [&str; 5] = ["1", "2", "3-first", "3", "4"];
+const FORMATS: [&str; 6] = ["1", "2", "3-first", "3", "4-first", "4"];
 
 const DONE: &str = r#"{"status":"COMPLETED","result":{}}"#;
 
@@ -149,8 +153,11 @@ fn check_directory(format: &str) {
         for (part, found) in found.as_object().expect("an object") {
             assert_eq!(found, &expected[part], "format {format}: {part}");
         }
-        for (path, expected) in expected["answers"].as_object().into_iter().flatten() {
-            let mut found = ask(&addr, path, None).json();
+        let answers = expected["answers"].as_object().into_iter().flatten().map(|(path, to)| (&**path, None, to));
+        let reads = expected["reads"].as_array().into_iter().flatten();
+        let reads = reads.map(|read| (read[0].as_str().expect("a path"), Some(read[1].to_string()), &read[2]));
+        for (path, body, expected) in answers.chain(reads) {
+            let mut found = ask(&addr, path, body.as_deref()).json();
             keep_released(&mut found, expected);
             assert_eq!(&found, expected, "format {format}: {path}");
         }
