@@ -85,7 +85,7 @@ impl Repository {
         ensure!(!files.is_empty(), "git lists no files; run this command in a clone of the repository");
         let committed = output(Command::new("git").args(["log", "-1", "--format=%ct"]))?.trim().parse()?;
         let today = time::OffsetDateTime::from_unix_timestamp(committed)?.date();
-        Ok(Repository { files, packages: Packages::read()?, today })
+        Ok(Repository { files, packages: Packages::read(&[])?, today })
     }
 
     /// Returns the path and text of every UTF-8 file whose path ends with `suffix`.
@@ -127,12 +127,12 @@ impl File {
 }
 
 impl Packages {
-    /// Reads the packages.
+    /// Reads the packages, with these options of `cargo metadata`.
     ///
     /// # Errors
     /// Fails if cargo cannot be run, or if the lock file is outdated.
-    pub(crate) fn read() -> Result<Packages> {
-        let json = output(cargo().args(["metadata", "--format-version", "1", "--locked"]))?;
+    pub(crate) fn read(options: &[&str]) -> Result<Packages> {
+        let json = output(cargo().args(["metadata", "--format-version", "1", "--locked"]).args(options))?;
         let metadata: Metadata = serde_json::from_str(&json).context("cannot parse the output of `cargo metadata`")?;
         let root = root();
         let mut all: BTreeMap<PackageId, Package> = BTreeMap::new();

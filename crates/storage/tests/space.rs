@@ -32,6 +32,21 @@ const SCHEMA: Schema = Schema {
 
 const PERIOD: Millis = Millis(10_000);
 
+/// Returns a new folder whose file system has holes, and counts the blocks of a file exactly and at once. One that
+/// compresses or preallocates does not.
+fn folder() -> TempDir {
+    let counts_exactly = |folder: &TempDir| -> std::io::Result<bool> {
+        let file = tempfile::tempfile_in(folder)?;
+        file.write_all_at(&vec![1; 2 << 20], 0)?;
+        file.sync_all()?;
+        system::punch_hole(&file, 0..1 << 20)?;
+        Ok(file.metadata()?.blocks() * 512 == 1 << 20)
+    };
+    let places = [std::env::temp_dir(), env!("CARGO_TARGET_TMPDIR").into(), "/dev/shm".into()];
+    let mut folders = places.iter().filter_map(|place| tempfile::tempdir_in(place).ok());
+    folders.find(|folder| counts_exactly(folder).unwrap_or(false)).expect("set TMPDIR to a folder on ext4 or tmpfs")
+}
+
 /// A checkpoint in a folder of its own, with a clock.
 struct Stored {
     checkpoint: SqliteCheckpoint,
@@ -42,7 +57,7 @@ struct Stored {
 
 impl Stored {
     fn new() -> Stored {
-        Stored::open(tempfile::tempdir().expect("a folder can be made"))
+        Stored::open(folder())
     }
 
     fn open(folder: TempDir) -> Stored {
@@ -52,7 +67,7 @@ impl Stored {
 
     /// Returns what a new process finds after a crash of this one.
     fn after_crash(&self) -> Stored {
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = folder();
         for name in ["shard-0.sqlite", "shard-0.sqlite-wal"] {
             let bytes = std::fs::read(self.folder.path().join(name)).expect("it can be read");
             std::fs::write(folder.path().join(name), bytes).expect("it can be written");

@@ -58,7 +58,8 @@ impl Dependencies {
         let tree = output(cargo().arg("tree").args(options))?;
         let graph = graph_of(&tree);
         let lock: CargoLock = toml::from_str(&fs::read_to_string(root().join("Cargo.lock"))?)?;
-        let packages = Packages::read()?;
+        // Without the filter, cargo would download the crates of all other platforms.
+        let packages = Packages::read(&["--filter-platform", "host-tuple"])?;
 
         let mut waiting = vec![("codeq", env!("CARGO_PKG_VERSION"))];
         let mut seen = BTreeSet::new();

@@ -83,8 +83,12 @@ fn who_has_hardly_any_room_leads_nothing() {
     restart(&three, &mut nodes, 1, &["--disk-low", "0", "--disk-critical", ALWAYS]);
     let leader = |place: usize| ask(&three.addr(place), "/cluster/leader", None).json()["name"].clone();
     eventually("somebody else leads", || ["node-a", "node-c"].iter().any(|name| leader(0) == *name).then_some(()));
-    drop(run(&["leader", "transfer", "node-b", "--endpoints", &three.addr(0)], &[]));
-    eventually("it has given it back", || ["node-a", "node-c"].iter().any(|name| leader(1) == *name).then_some(()));
+    nodes[1].as_mut().expect("it runs").wait_for("alarm space-critical raised");
+    let transfer = run(&["leader", "transfer", "node-b", "--endpoints", &three.addr(0)], &[]);
+    assert!(transfer.status == Some(1) && transfer.output.contains("did not take over"), "{transfer:?}");
+    eventually("it follows another member", || {
+        ["node-a", "node-c"].iter().any(|name| leader(1) == *name).then_some(())
+    });
     let gone = if leader(0) == "node-a" { 0 } else { 2 };
     drop(nodes[gone].take().map(|node| node.stop(Signal::SIGKILL)));
     eventually("the third one leads", || (leader(1) == NAMES[2 - gone]).then_some(()));

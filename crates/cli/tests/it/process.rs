@@ -16,6 +16,11 @@ const PATIENT: [(&str, &str); 4] = [
     ("CODEQ_PROPOSE_TIMEOUT", "1m"),
 ];
 
+/// The commands for tasks, which take `--timeout`, except in the forms of codeQ.
+const REMOTE: [&str; 11] =
+    ["task", "queue", "tenant", "batch", "schedule", "dlq", "webhook", "operation", "worker", "export", "import"];
+const OF_CODEQ: [&str; 2] = ["--event", "inspect"];
+
 thread_local! {
     /// The last response or command output that this test has received, for the message of [`eventually`].
     static LAST_SEEN: RefCell<String> = const { RefCell::new(String::new()) };
@@ -36,7 +41,17 @@ pub(crate) fn codeq(args: &[&str], environment: &[(&str, &str)]) -> Command {
 }
 
 fn prepared(mut command: Command, args: &[&str], environment: &[(&str, &str)]) -> Command {
-    command.args(args).env_clear();
+    let mut args = args.to_vec();
+    // A busy machine exceeds the default time limit. A test that waits for the limit sets it.
+    let has_limit =
+        args.first().is_some_and(|command| REMOTE.contains(command)) && !args.iter().any(|arg| OF_CODEQ.contains(arg));
+    let by_variable = (has_limit && environment.iter().any(|(name, _)| *name == "CODEQ_ENDPOINTS")).then_some(0);
+    if let Some(place) = args.iter().position(|arg| *arg == "--endpoints").or(by_variable)
+        && !args.iter().any(|arg| arg.starts_with("--timeout"))
+    {
+        args.insert(place, "--timeout=1m");
+    }
+    command.args(&args).env_clear();
     if args.first() == Some(&"serve") {
         // Tests do not depend on free disk space, unless they set these limits.
         command.envs([("CODEQ_DISK_LOW", "0"), ("CODEQ_DISK_CRITICAL", "0"), ("CODEQ_DRAIN_DELAY", "0")]);

@@ -66,7 +66,11 @@ fn assert_within_budget(server: &Codeq, addr: &str) {
 fn a_flooded_node_refuses_in_time_and_recovers() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let budget = std::env::var("CODEQ_TEST_BUDGET").unwrap_or("128MiB".into());
-    let flags = if budget == "default" { Vec::new() } else { vec!["--memory-budget", &budget] };
+    // Each thread needs memory, and the default is one for each core.
+    let mut flags = vec!["--http-threads", "2", "--shard-threads", "2"];
+    if budget != "default" {
+        flags.extend(["--memory-budget", &budget]);
+    }
     let start = || Codeq::serve_after("ulimit -d 262144", &shown(folder.path()), &flags);
     let (mut server, addr) = start();
     let budget = metric(&addr, "codeq_memory_budget_bytes");
@@ -85,8 +89,13 @@ fn a_flooded_node_refuses_in_time_and_recovers() {
         }
     });
     let batch = format!("{TASKS}/batch");
-    let accepted = (0..).take_while(|request| refusal(&addr, &batch, &small_tasks(*request)).is_none()).count();
-    let created = created.into_inner() + 100 * accepted as u64;
+    // The labels of each request alone need 12,800 bytes.
+    let first_refused = |addr: &str, from| {
+        let found = (from..budget / 12_800).find(|request| refusal(addr, &batch, &small_tasks(*request)).is_some());
+        found.expect("the node refuses before the labels alone fill its budget")
+    };
+    let accepted = first_refused(&addr, 0);
+    let created = created.into_inner() + 100 * accepted;
     server.wait_for("alarm memory-low raised");
     server.wait_for("alarm memory-critical raised");
     assert_eq!(complete(&addr, &claim(&addr, "flood")).status, 200);
@@ -99,8 +108,7 @@ fn a_flooded_node_refuses_in_time_and_recovers() {
     assert_within_budget(&server, &addr);
 
     // A start frees memory. Fill it again, so that only the purge can end the refusal.
-    let again = (accepted as u64..).find(|request| refusal(&addr, &batch, &small_tasks(*request)).is_some());
-    assert!(again.is_some());
+    first_refused(&addr, accepted);
     let purge = ask(&addr, "/v1/codeq/queues/flood/purge", Some(r#"{"confirm":"flood","ratePerSecond":50000}"#));
     assert!(purge.status < 300, "{purge:?}");
     let depth = || ask(&addr, "/v1/codeq/queues/flood", None).json()["ready"].as_u64().expect("it is a number");
