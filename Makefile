@@ -32,7 +32,7 @@ lint: ## Check the format, the lints, the repository rules and the dependencies
 	cargo xtask ci fmt tidy manifests clippy
 
 audit: ## Check the dependencies against the RustSec advisories
-	cargo xtask nightly audit
+	cargo xtask explore audit
 
 fmt: ## Format the sources
 	cargo fmt --all

@@ -38,45 +38,70 @@ jobs:
         with:
           # The tests of upgrades build the releases from their commits.
           fetch-depth: 0
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/codeq-ci
+          key: ci-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
       - uses: ./.github/actions/tier
         with:
           arguments: ci
 
-  # Before a release too. Each job has a machine of its own, because most need an idle one.
-  nightly:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+  # Each job has a machine of its own, because most need an idle one. No package depends on them.
+  explore:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     strategy:
       fail-fast: false
       matrix:
-        job: [seeds, planted, fuzz, cross, audit, timed, newest, load, faults, workflows, full, backlog, upgrade, soak, sdks, dashboard, counterparts, packages, bench]
+        job: [seeds, workflows, planted, fuzz, counterparts, faults, full, backlog, soak, packages, cross, audit, timed, newest, load]
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
       - uses: ./.github/actions/tier
         with:
-          arguments: nightly ${{ matrix.job }}
+          arguments: explore ${{ matrix.job }}
+
+  bench:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/tier
+        with:
+          arguments: nightly bench
 
   packages:
     if: github.ref_type == 'tag'
-    needs: [ci, nightly]
+    needs: ci
     strategy:
+      fail-fast: false
       matrix:
-        # The program requires the glibc of the machine that builds it, so these are the oldest.
-        machine: [ubuntu-22.04, ubuntu-22.04-arm]
+        include:
+          - machine: ubuntu-24.04
+            jobs: ""
+          - machine: ubuntu-24.04-arm
+            jobs: upgrade faults workflows dist
     runs-on: ${{ matrix.machine }}
-    timeout-minutes: 90
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
-      - run: rustup toolchain install && rustup component add llvm-tools
-      - run: cargo xtask pgo
+        with:
+          fetch-depth: 0
+      # The program requires the glibc of the system that builds it. This image has 2.35.
+      - name: Build the program
+        run: |
+          rustup toolchain install
+          docker run --rm --volume "$(rustc --print sysroot):/rust:ro" --volume "$PWD:/src:ro" --volume "$RUNNER_TEMP/built:/built" \
+            --workdir /src --env PATH=/rust/bin:/usr/bin --env "CODEQ_COMMIT=${GITHUB_SHA::12}" \
+            buildpack-deps:jammy cargo build --release --locked --target-dir /built
       - name: The tag names the version
-        run: test "$(target/codeq-pgo --version)" = "codeq ${GITHUB_REF_NAME#v}"
+        run: test "$("$RUNNER_TEMP/built/release/codeq" --version)" = "codeq ${GITHUB_REF_NAME#v}"
       - uses: ./.github/actions/tier
         with:
-          arguments: dist --check --program target/codeq-pgo
+          arguments: release --program ${{ runner.temp }}/built/release/codeq ${{ matrix.jobs }}
       - uses: actions/upload-artifact@v4
         with:
           name: codeq-${{ github.ref_name }}-${{ runner.arch }}

@@ -19,5 +19,5 @@ pub(crate) struct BacklogArgs {
 /// # Errors
 /// Fails if a check fails.
 pub(crate) fn run(args: &BacklogArgs) -> Result<()> {
-    system_tests::backlog::test(&args.program.path()?, &args.options)
+    system_tests::backlog::test(&args.program.optimised()?, &args.options)
 }

@@ -23,8 +23,10 @@ impl Binary {
     pub(crate) fn stripped(path: &Path) -> Result<Binary> {
         let read = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         let mut builder = Builder::read(&read[..]).with_context(|| format!("cannot parse {}", path.display()))?;
+        let mut has_debug_information = false;
         for section in &mut builder.sections {
             section.delete = !section.is_alloc() && section.name.starts_with(b".debug_");
+            has_debug_information |= section.delete;
         }
         let mut needs = BTreeSet::new();
         for version in &builder.versions {
@@ -32,6 +34,10 @@ impl Binary {
                 let library = builder.version_files.get(need.file).name.to_string();
                 needs.insert((library, need.name.to_string()));
             }
+        }
+        // A package must contain the very bytes that `cargo xtask release` has checked.
+        if !has_debug_information {
+            return Ok(Binary { bytes: read.clone(), needs });
         }
         let mut bytes = Vec::new();
         builder.write(&mut bytes).with_context(|| format!("cannot strip {}", path.display()))?;

@@ -4,8 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::programs::built;
-use crate::repository::{output, root};
+use crate::repository::output;
 
 /// The folders in `sdks`, each with the SDK whose steps check it. `cargo test` covers the Rust SDK.
 const FOLDERS: [(&str, &str); 6] = [
@@ -31,9 +30,8 @@ pub(crate) fn run() -> Result<()> {
         println!("no SDK has changed");
         return Ok(());
     }
-    let program = built(&root(), &["test", "--workspace", "--test", "it", "--no-run"], "codeq")?;
     let mut sdks = Command::new(std::env::current_exe()?);
-    let status = sdks.args(["sdks", "--quick", "--program"]).arg(program).args(&languages).status()?;
+    let status = sdks.args(["sdks", "--quick"]).args(&languages).status()?;
     ensure!(status.success(), "the tests of {} failed", languages.join(", "));
     Ok(())
 }
@@ -51,6 +49,7 @@ fn languages(changed: &str) -> Vec<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::repository::root;
 
     #[test]
     fn a_change_selects_its_languages() {

@@ -44,7 +44,7 @@ fn parse_seed(text: &str) -> Result<u64, ParseIntError> {
 /// # Errors
 /// Fails if a scenario fails.
 pub(crate) fn run(args: &FaultsArgs) -> Result<()> {
-    let program = args.program.path()?;
+    let program = if args.quick { args.program.path()? } else { args.program.optimised()? };
     println!("seed {}", args.seed);
     let options = [
         (variables::QUICK, args.quick.to_string()),

@@ -49,5 +49,6 @@ pub(crate) fn run(args: &FullArgs) -> Result<()> {
         (variables::NODES, nodes.unwrap_or_default().to_owned()),
         (variables::DISK_MIB, disk_mib.map(|mib| mib.to_string()).unwrap_or_default()),
     ];
-    nextest::run(&["full".into()], &args.program.path()?, limit, &options)
+    let program = if args.quick { args.program.path()? } else { args.program.optimised()? };
+    nextest::run(&["full".into()], &program, limit, &options)
 }

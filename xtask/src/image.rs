@@ -23,7 +23,7 @@ use crate::repository::root;
 pub(crate) const TAGS: [&str; 3] = ["codeq:latest", concat!("codeq:", env!("CARGO_PKG_VERSION")), "codeq:dev"];
 
 /// Maximum size of the image, in bytes.
-pub(crate) const IMAGE_BYTES_MAX: u64 = 60 << 20;
+const IMAGE_BYTES_MAX: u64 = 60 << 20;
 
 /// Time limit for the server in the image to become ready.
 const READY_MAX: Duration = Duration::from_secs(20);
@@ -45,7 +45,7 @@ const NAME_SERVICES: [&str; 3] = ["libnss_files.so.2", "libnss_dns.so.2", "libre
 /// # Errors
 /// Fails if the image does not build, does not work or exceeds `IMAGE_BYTES_MAX`.
 pub(crate) fn run(program: &Program) -> Result<()> {
-    let program = program.path()?;
+    let program = program.optimised()?;
     let _engine = Engine::running()?;
     build(&program)?;
     let mut find = Command::new("find");

@@ -23,12 +23,13 @@ mod kubernetes;
 mod machine;
 mod nextest;
 mod openapi;
-mod operating_targets;
+mod passes;
 mod pgo;
 mod planted;
 mod programs;
 #[cfg(test)]
 mod reference;
+mod releases;
 mod repository;
 mod rust;
 mod sdks;
@@ -36,6 +37,7 @@ mod semver;
 mod sim;
 mod site;
 mod soak;
+mod surface;
 mod systemd;
 mod tidy;
 mod tools;
@@ -59,8 +61,12 @@ enum Command {
     Check(ci::TierArgs),
     /// Run every check that a change must pass. Needs root, and installs the programs that are missing.
     Ci(ci::TierArgs),
-    /// Run the long checks, with new seeds and with bounds on durations, on an idle machine.
-    Nightly(ci::NightlyArgs),
+    /// Check the very file that is shipped, and build its packages. Continues where an earlier run has ended.
+    Release(ci::ReleaseArgs),
+    /// Search for faults with new seeds, fuzzing, long runs and the newest dependencies, on an idle machine.
+    Explore(ci::ExploreArgs),
+    /// Run release, explore and bench.
+    Nightly(ci::ExploreArgs),
     /// Format the code and apply clippy's automatic fixes.
     Fix,
     /// Regenerate the pages of docs/reference/ from the code. A test fails while they differ.
@@ -85,6 +91,8 @@ enum Command {
     Workflows(workflows::WorkflowsArgs),
     /// Compare the public items of the released crates with the last release.
     Semver,
+    /// Compare the routes, messages, settings, commands, error codes and metrics with the last release.
+    Surface(programs::Program),
     /// Run three nodes with little memory and small disks for an hour, and check that they stay healthy.
     Soak(soak::SoakArgs),
     /// Fuzz the parsers with coverage feedback. Requires a C++ compiler.
@@ -113,9 +121,6 @@ enum Command {
     Sdks(sdks::SdksArgs),
     /// Check the dashboard's sources, and test it in a browser against a real cluster.
     Dashboard(dashboard::DashboardArgs),
-    /// Measure joins, disk replacement, restores, elections and image size against their targets.
-    #[command(alias = "bars")]
-    OperatingTargets(operating_targets::OperatingTargetsArgs),
     /// Check a recorded history: compare what clients saw with the log and the rules.
     Judge(judge::JudgeArgs),
     /// Run simulated clusters, one per seed.
@@ -133,6 +138,8 @@ fn main() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Check(args) => ci::check(&args),
         Command::Ci(args) => ci::ci(&args),
+        Command::Release(args) => ci::release(&args),
+        Command::Explore(args) => ci::explore(&args),
         Command::Nightly(args) => ci::nightly(&args),
         Command::Fix => ci::shell(ci::FIX),
         Command::Reference => ci::shell(ci::REFERENCE),
@@ -146,6 +153,7 @@ fn main() -> ExitCode {
         Command::Upgrade(args) => upgrade::run(&args),
         Command::Workflows(args) => workflows::run(&args),
         Command::Semver => semver::run(),
+        Command::Surface(args) => surface::run(&args),
         Command::Soak(args) => soak::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Image(args) => image::run(&args),
@@ -160,7 +168,6 @@ fn main() -> ExitCode {
         Command::Site(args) => site::run(&args),
         Command::Sdks(args) => sdks::run(&args),
         Command::Dashboard(args) => dashboard::run(&args),
-        Command::OperatingTargets(args) => operating_targets::run(&args),
         Command::Judge(args) => judge::run(&args),
         Command::Sim(args) => sim::run(&args),
         Command::Determinism => sim::compare(),

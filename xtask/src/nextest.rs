@@ -33,8 +33,8 @@ pub(crate) fn run(tests: &[String], program: &Path, limit: Limit, options: &[(&s
     // With the whole workspace, the dependencies are those that the other tests have compiled.
     command.args(["nextest", "run", "--locked", "--workspace", "--test", "system"]);
     command.args(["--profile", profile, "--no-tests", "fail", "--retries", "0"]);
-    if harness::is_timed() || tests.len() == 1 {
-        // Runs one test at a time, and shows its output at once.
+    if tests.len() == 1 {
+        // Shows its output at once.
         command.arg("--no-capture");
     }
     command.args(["--", "--exact"]).args(tests).current_dir(root());

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::docker::printed;
-use crate::programs::{self, Folder};
+use crate::programs::{self, Folder, Program};
 
 #[derive(Args)]
 pub(crate) struct OpenApiArgs {
@@ -55,7 +55,7 @@ def before_call(context, case, **kwargs):
 /// # Errors
 /// Fails if Schemathesis cannot be installed, or if a response does not match the description.
 pub(crate) fn run(args: &OpenApiArgs) -> Result<()> {
-    let codeq = programs::codeq()?;
+    let codeq = Program::default().path()?;
     let folder = Folder::new("openapi")?;
     let schemathesis = install(&folder.within("python")).with_context(|| format!("cannot install {SCHEMATHESIS}"))?;
     std::fs::write(folder.within("hooks.py"), HOOKS).context("cannot write hooks.py")?;

@@ -23,6 +23,9 @@ pub(crate) struct PlantedArgs {
     /// Report a bug as not found after this many seeds.
     #[arg(long, default_value_t = 2_000)]
     seeds: u64,
+    /// Plant only five bugs, which this number selects.
+    #[arg(long, value_name = "NUMBER")]
+    sample: Option<usize>,
 }
 
 /// Folder of the patches.
@@ -54,7 +57,11 @@ const PROCESSOR_SECONDS_MAX: u32 = 600;
 /// # Errors
 /// A name is unknown, a bug is not found, or a seed fails without a bug.
 pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
-    let chosen = choose(&args.only)?;
+    let mut chosen = choose(&args.only)?;
+    if let Some(first) = args.sample.map(|number| number % chosen.len()) {
+        chosen.rotate_left(first);
+        chosen.truncate(5);
+    }
     let copy = Worktree::new()?;
     println!("| bug | seeds | found by |\n|---|---|---|");
     let mut missed = Vec::new();

@@ -10,20 +10,31 @@ use serde_json::Value;
 
 use crate::repository::{cargo, output, root};
 
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(crate) struct Program {
-    /// `codeq` binary to use. Default: the one in the variable CODEQ, or a new release build.
+    /// `codeq` binary to use. Default: the one in the variable CODEQ, or a new build, which is a release build for
+    /// packages, measurements and long tests.
     #[arg(long)]
     program: Option<PathBuf>,
 }
 
 impl Program {
-    /// Returns the absolute path of the binary.
+    /// Returns the absolute path of the binary, by default of the development build.
     ///
     /// # Errors
     /// Fails if the binary does not exist or does not build.
     pub(crate) fn path(&self) -> Result<PathBuf> {
-        let path = self.program.clone().map_or_else(codeq, Ok)?;
+        self.given_or(&["build"])
+    }
+
+    /// Like [`Program::path`], by default of the release build.
+    pub(crate) fn optimised(&self) -> Result<PathBuf> {
+        self.given_or(&["build", "--release"])
+    }
+
+    fn given_or(&self, build: &[&str]) -> Result<PathBuf> {
+        let given = self.program.clone().or_else(|| std::env::var_os("CODEQ").map(PathBuf::from));
+        let path = given.map_or_else(|| built(&root(), build, "codeq"), Ok)?;
         path.canonicalize().with_context(|| format!("cannot find {}", path.display()))
     }
 }
@@ -34,12 +45,6 @@ pub(crate) const PYTHON: (&str, &str) = ("python3 -c 'import ensurepip, venv'", 
 /// The reverse proxies, for [`install`].
 pub(crate) const HAPROXY: (&str, &str) = ("/usr/sbin/haproxy -v", "haproxy");
 pub(crate) const NGINX: (&str, &str) = ("/usr/sbin/nginx -v", "nginx-light");
-
-/// Returns the binary of the server: the one in the variable `CODEQ`, or a new release build.
-pub(crate) fn codeq() -> Result<PathBuf> {
-    let release = || built(&root(), &["build", "--release", "--package", "codeq", "--bin", "codeq"], "codeq");
-    std::env::var_os("CODEQ").map_or_else(release, |path| Ok(path.into()))
-}
 
 /// Builds the example application `hello-cluster` and returns its path.
 pub(crate) fn build_hello() -> Result<PathBuf> {
@@ -85,4 +90,29 @@ pub(crate) fn built_with(
         is_it.then(|| message.get("executable")?.as_str().map(PathBuf::from)).flatten()
     });
     executable.with_context(|| format!("cargo did not report the path of {target}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Goal: `cargo test --workspace` uses each crate that `cargo run` has compiled.
+    #[test]
+    fn tests_enable_no_further_feature_of_the_program() {
+        let features = |options: &[&str]| {
+            let tree = output(cargo().args(["tree", "--locked", "--prefix=none", "--format={p} {f}"]).args(options));
+            tree.unwrap().lines().map(|line| line.replace(" (*)", "")).collect::<BTreeSet<_>>()
+        };
+        let of_tests = features(&["--workspace", "--edges=no-proc-macro,normal,dev"]);
+        for of_program in features(&["--edges=no-proc-macro,normal"]) {
+            let name = of_program.split(' ').next();
+            let others: Vec<_> = of_tests.iter().filter(|line| line.split(' ').next() == name).collect();
+            assert!(
+                of_tests.contains(&of_program),
+                "crates/cli/Cargo.toml has {of_program}, but tests need {others:?}"
+            );
+        }
+    }
 }

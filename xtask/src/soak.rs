@@ -39,7 +39,7 @@ pub(crate) struct SoakArgs {
 /// # Errors
 /// Fails if an SDK does not build or the test fails.
 pub(crate) fn run(args: &SoakArgs) -> Result<()> {
-    let program = args.program.path()?;
+    let program = args.program.optimised()?;
     let outside = Folder::below(&std::env::temp_dir(), "soak")?;
     let subjects = sdks::build_subjects(&args.languages, &outside.0, &program)?;
     let subjects: BTreeMap<_, _> = subjects.iter().map(|(language, command)| (language, words(command))).collect();

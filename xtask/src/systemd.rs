@@ -44,7 +44,7 @@ pub(crate) fn run(program: &Program) -> Result<()> {
     let [install, settings, create, enable] = &blocks[..] else {
         anyhow::bail!("expected four blocks for systemd in {DOCUMENT}, found {}", blocks.len());
     };
-    let program = program.path()?;
+    let program = program.optimised()?;
     let system = system()?;
     let _engine = Engine::running()?;
     import(&system)?;

@@ -79,6 +79,13 @@ pub(crate) const ACTIONLINT: Tool = Tool {
     otherwise: "GOBIN=$PREFIX/bin go install github.com/rhysd/actionlint/cmd/actionlint@v$VERSION",
 };
 
+pub(crate) const OASDIFF: Tool = Tool {
+    program: "oasdiff",
+    version: "1.39.0",
+    packages: &[],
+    otherwise: "GOBIN=$PREFIX/bin go install github.com/oasdiff/oasdiff@v$VERSION",
+};
+
 /// A compiler with the standard libraries of other systems. conda-forge lacks them for the version of the checks.
 pub(crate) const CROSS_RUST: Tool = Tool {
     program: "cargo",

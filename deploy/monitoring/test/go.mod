@@ -1,6 +1,6 @@
 module codeq/monitoring
 
-go 1.26.7
+go 1.26.8
 
 require (
 	github.com/prometheus/common v0.72.1

@@ -1,6 +1,6 @@
 module codeq/collector
 
-go 1.26.7
+go 1.26.8
 
 require (
 	github.com/open-telemetry/opentelemetry-collector-contrib/exporter/fileexporter v0.165.0

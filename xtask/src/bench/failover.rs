@@ -38,7 +38,7 @@ pub(super) fn failover(bench: &Bench) -> Result<String> {
 
 /// Runs `work` with its standard output sent to standard error. The scenarios print each round, which is progress here
 /// and not a part of the page.
-fn printing_to_stderr<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub(super) fn printing_to_stderr<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     let page = dup(std::io::stdout())?;
     dup2_stdout(std::io::stderr())?;
     let result = work();

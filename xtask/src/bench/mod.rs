@@ -10,6 +10,7 @@ mod failover;
 mod libraries;
 mod load;
 mod memory;
+mod operations;
 mod paging;
 mod peers;
 mod probe;
@@ -76,6 +77,8 @@ enum Section {
     Crawl,
     /// Compare this version with an earlier one.
     Earlier,
+    /// Measure joins, disk replacement, restores, the records of elections, and the processor time of idle nodes.
+    Operations,
     /// Compare three nodes with one.
     Three,
     /// Compare four shards with one, with and without a processor quota for each thread. Requires root.
@@ -105,7 +108,7 @@ const PAGE: [Section; 14] = [
 /// # Errors
 /// Fails if a binary does not build or start, or if a run loses a task.
 pub(crate) fn run(args: &BenchArgs) -> Result<()> {
-    let codeq = args.program.path()?;
+    let codeq = args.program.optimised()?;
     println!("## Results\n\n{}", machine()?);
     if args.quick {
         println!("\nThis was a quick run (`--quick`). Its figures are not meaningful.");
@@ -142,6 +145,7 @@ fn measure(section: Section, bench: &Bench, args: &BenchArgs) -> Result<String> 
         Section::Batches => batches::batches(bench),
         Section::Crawl => crawl::crawl(bench),
         Section::Earlier => earlier::earlier(bench, args.earlier.as_deref().context("--earlier is missing")?),
+        Section::Operations => operations::operations(bench),
         Section::Three => three::against_one(bench),
         Section::Shards => shards::shards(bench),
     }

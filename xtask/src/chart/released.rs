@@ -12,8 +12,8 @@ use crate::chart::objects::{container, only};
 use crate::chart::values::check_references;
 use crate::docker::printed;
 use crate::programs::Folder;
+use crate::releases::RELEASES;
 use crate::repository::{output, root};
-use crate::upgrade::RELEASES;
 
 /// A user's values file that changes every value of the released charts, and has a key that they ignore.
 const CHANGED: &str = "

@@ -1,19 +1,21 @@
-//! `cargo xtask check`, `ci` and `nightly`: run the steps of a tier, and report the result and the time of each.
+//! `cargo xtask check`, `ci`, `release`, `explore` and `nightly`: choose the steps of a tier, and run them.
 
+mod runner;
 mod tiers;
 
-use std::fs::File;
-use std::path::PathBuf;
-use std::process::Command;
-use std::time::{Duration, Instant, SystemTime};
+use std::os::unix::fs::PermissionsExt;
+use std::time::{Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
+use crate::binary::Binary;
+use crate::ci::runner::Runner;
+pub(crate) use crate::ci::runner::bash;
 pub(crate) use crate::ci::tiers::TEST;
-use crate::ci::tiers::{Stage, Step, Tier};
-use crate::programs::target;
-use crate::repository::{as_its_user, root};
+use crate::ci::tiers::{BENCH, BUILD, CHECK, CI, RELEASE, SEARCHES, Stage, Step, steps};
+use crate::passes::digest;
+use crate::programs::{Program, target};
 
 #[derive(Args)]
 pub(crate) struct TierArgs {
@@ -26,10 +28,21 @@ pub(crate) struct TierArgs {
 }
 
 #[derive(Args)]
-pub(crate) struct NightlyArgs {
+pub(crate) struct ReleaseArgs {
     #[command(flatten)]
     steps: TierArgs,
-    /// First seed of the randomised steps. Default: a new one.
+    #[command(flatten)]
+    program: Program,
+}
+
+#[derive(Args)]
+pub(crate) struct ExploreArgs {
+    #[command(flatten)]
+    steps: TierArgs,
+    /// Run the searches in turn for about this long, and leave out those that do not fit. Default: run each once.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    minutes: Option<u64>,
+    /// Seed of the first search. Default: a new one.
     #[arg(long)]
     seed: Option<u64>,
 }
@@ -39,163 +52,119 @@ pub(crate) struct NightlyArgs {
 /// # Errors
 /// A step fails, or a text of `only` selects none.
 pub(crate) fn check(args: &TierArgs) -> Result<()> {
-    run(&tiers::CHECK, args, None)
+    args.with_steps(steps(CHECK), |chosen| play(&Runner::new("check")?, CHECK, chosen))
 }
 
 /// Like [`check`], for the tier `ci`.
 pub(crate) fn ci(args: &TierArgs) -> Result<()> {
-    run(&tiers::CI, args, None)
+    let mut runner = Runner::new("ci")?;
+    runner.program = Some(target().join("debug/codeq"));
+    args.with_steps(steps(CI), |chosen| play(&runner, CI, chosen))
 }
 
-/// Like [`check`], for the tier `nightly`.
-pub(crate) fn nightly(args: &NightlyArgs) -> Result<()> {
-    // The simulator counts up from the seed, so those of two runs are far apart.
-    let new = SystemTime::UNIX_EPOCH.elapsed()?.as_secs() * 1_000;
-    run(&tiers::NIGHTLY, &args.steps, Some(args.seed.unwrap_or(new)))
+/// Like [`check`], for the tier `release`.
+pub(crate) fn release(args: &ReleaseArgs) -> Result<()> {
+    args.steps.with_steps(steps(RELEASE), |chosen| check_shipped(&args.program, chosen))
 }
 
-/// A step that has run.
-struct Report {
-    step: Step,
-    took: Duration,
-    passed: bool,
-    printed: String,
+/// Like [`check`], for the searches.
+pub(crate) fn explore(args: &ExploreArgs) -> Result<()> {
+    args.steps.with_steps(searches(), |chosen| search(args, chosen))
 }
 
-/// The job that builds the program.
-const PROGRAM: &str = "program";
+/// Runs `release`, `explore` and `bench`. A failure of one does not stop the others.
+pub(crate) fn nightly(args: &ExploreArgs) -> Result<()> {
+    args.steps.with_steps([steps(RELEASE), searches(), steps(BENCH)].concat(), |chosen| {
+        let has = |steps: Vec<Step>| steps.iter().any(|step| chosen.contains(step));
+        let results = [
+            has(steps(RELEASE)).then(|| check_shipped(&Program::default(), chosen)),
+            has(searches()).then(|| search(args, chosen)),
+            has(steps(BENCH)).then(|| play(&Runner::new("bench")?, BENCH, chosen)),
+        ];
+        results.into_iter().flatten().collect()
+    })
+}
 
-/// Number of last lines of a failed step that the summary repeats. A long log is often cut in the middle.
-const REPEATED_LINES: usize = 40;
+fn play(runner: &Runner, stages: &[Stage], chosen: &[Step]) -> Result<()> {
+    runner.finish(&runner.play(stages, chosen))
+}
 
-fn run(tier: &Tier, args: &TierArgs, seed: Option<u64>) -> Result<()> {
-    let chosen = choose(tier, &args.only)?;
-    if args.list {
-        chosen.iter().for_each(|(job, command)| println!("{job:12}  {command}"));
-        return Ok(());
+/// Writes the program as the packages contain it, and runs the steps that have not yet passed with it and these
+/// sources.
+fn check_shipped(program: &Program, chosen: &[Step]) -> Result<()> {
+    let mut runner = Runner::new("release")?;
+    let (shipped, new) = (target().join("shipped/codeq"), target().join("shipped/new"));
+    std::fs::create_dir_all(target().join("shipped"))?;
+    // Servers of an interrupted run may still run the old file.
+    std::fs::write(&new, Binary::stripped(&program.optimised()?)?.bytes)?;
+    std::fs::set_permissions(&new, std::fs::Permissions::from_mode(0o755))?;
+    std::fs::rename(new, &shipped)?;
+    println!("== checking {}, SHA-256 {}", shipped.display(), digest(&shipped)?);
+    runner.program = Some(shipped);
+    runner.inputs = Some(&["."]);
+    play(&runner, RELEASE, chosen)
+}
+
+fn searches() -> Vec<Step> {
+    SEARCHES.iter().map(|(_, step)| *step).collect()
+}
+
+/// Searches count up from their seed, so two seeds are this far apart. It is a prime, because a seed also selects from
+/// lists.
+const SEED_DISTANCE: u64 = 10_007;
+
+/// Runs the chosen searches, each with a seed of its own. The first seed decides which one begins.
+fn search(args: &ExploreArgs, chosen: &[Step]) -> Result<()> {
+    let mut runner = Runner::new("explore")?;
+    runner.seed = args.seed.unwrap_or(SystemTime::UNIX_EPOCH.elapsed()?.as_secs() * SEED_DISTANCE);
+    let mut waiting: Vec<_> = SEARCHES.iter().filter(|(_, step)| chosen.contains(step)).collect();
+    let first = runner.seed % waiting.len() as u64;
+    waiting.rotate_left(first as usize);
+    let (begun, mut reports) = (Instant::now(), Vec::new());
+    let fits = |minutes: u64| args.minutes.is_none_or(|all| begun.elapsed().as_secs() + 60 * minutes <= 60 * all);
+    while let Some(next) = waiting.iter().position(|(minutes, _)| fits(*minutes)) {
+        let search @ (_, step) = waiting.remove(next);
+        let report = runner.run(step, 0);
+        // Without a seed, a second run finds nothing new. A broken search would fail again and again.
+        if args.minutes.is_some() && step.command.contains("$SEED") && report.has_passed() {
+            waiting.push(search);
+        }
+        reports.push(report);
+        runner.seed = runner.seed.wrapping_add(SEED_DISTANCE);
     }
-    std::fs::create_dir_all(target())?;
-    let mut runner = Runner { tier: tier.name, xtask: std::env::current_exe()?, seed, program: None };
-    let begun = Instant::now();
-    let reports = play(tier, &chosen, &mut runner);
-
-    for Report { step: (_, command), printed, .. } in reports.iter().filter(|report| !report.passed) {
-        let lines: Vec<&str> = printed.trim_end().lines().collect();
-        println!("== last lines of: {command}\n{}", lines[lines.len().saturating_sub(REPEATED_LINES)..].join("\n"));
-    }
-    println!("== summary{}", seed.map(|seed| format!(", with --seed {seed}")).unwrap_or_default());
-    for Report { step: (job, command), took, passed, .. } in &reports {
-        println!("{:6} {:6.0} s  {job:12}  {command}", if *passed { "ok" } else { "FAILED" }, took.as_secs_f64());
-    }
-    println!("ran {} of {} steps in {:.1} min", reports.len(), chosen.len(), begun.elapsed().as_secs_f64() / 60.0);
-    let failed = reports.iter().filter(|report| !report.passed).count();
-    ensure!(failed == 0, "{failed} of the steps failed; see their output above");
-    Ok(())
+    let shortest = waiting.iter().map(|(minutes, _)| *minutes).min().unwrap_or_default();
+    ensure!(!reports.is_empty(), "the shortest of these searches needs --minutes {shortest}");
+    runner.finish(&reports)
 }
 
-/// Returns the steps that `only` selects, with the build of the program if one of them needs it.
-fn choose(tier: &Tier, only: &[String]) -> Result<Vec<Step>> {
-    let all = || tier.stages.iter().flat_map(Stage::steps);
-    let is_job = |text: &str| all().any(|(job, _)| job == text);
-    let selects = |text: &str, (job, command): Step| if is_job(text) { job == text } else { command.contains(text) };
+impl TierArgs {
+    /// Lists the selected steps, or passes them to `run`.
+    fn with_steps(&self, all: Vec<Step>, run: impl FnOnce(&[Step]) -> Result<()>) -> Result<()> {
+        let chosen = choose(all, &self.only)?;
+        if !self.list {
+            return run(&chosen);
+        }
+        chosen.iter().for_each(|step| println!("{:12}  {}", step.job, step.command));
+        Ok(())
+    }
+}
+
+/// Returns the steps that `only` selects, with the build if one of them follows it.
+fn choose(all: Vec<Step>, only: &[String]) -> Result<Vec<Step>> {
+    let jobs: Vec<&str> = all.iter().map(|step| step.job).collect();
+    let selects =
+        |text: &str, step: &Step| if jobs.contains(&text) { step.job == text } else { step.command.contains(text) };
     for text in only {
-        let list = format!("`cargo xtask {} --list` prints them", tier.name);
-        ensure!(all().any(|step| selects(text, step)), "{text:?} selects no job and no step; {list}");
+        ensure!(all.iter().any(|step| selects(text, step)), "{text:?} selects no job and no step; --list prints them");
     }
     let mut chosen = Vec::new();
-    for stage in tier.stages.iter().rev() {
-        let needed = (!chosen.is_empty()).then_some(PROGRAM);
-        let is_chosen =
-            |step: &Step| needed == Some(step.0) || only.is_empty() || only.iter().any(|text| selects(text, *step));
-        chosen.splice(..0, stage.steps().into_iter().filter(is_chosen));
+    for step in all.into_iter().rev() {
+        if only.is_empty() || only.iter().any(|text| selects(text, &step)) || (step.job == BUILD && !chosen.is_empty())
+        {
+            chosen.insert(0, step);
+        }
     }
     Ok(chosen)
-}
-
-/// Runs the chosen steps, until a gate fails.
-fn play(tier: &Tier, chosen: &[Step], runner: &mut Runner) -> Vec<Report> {
-    let mut reports = Vec::new();
-    for stage in tier.stages {
-        let is_gate = !matches!(stage, Stage::Lanes(_));
-        let ends_run = |report: &Report| is_gate && !report.passed;
-        let play_lane = &|(lane, steps): (usize, Vec<Step>)| {
-            let mut ran = Vec::new();
-            for step in steps.into_iter().filter(|step| chosen.contains(step)) {
-                ran.push(runner.run(step, lane));
-                if ran.last().is_some_and(ends_run) {
-                    break;
-                }
-            }
-            ran
-        };
-        let earlier = reports.len();
-        std::thread::scope(|scope| {
-            let lanes = stage.lanes().into_iter().enumerate();
-            let lanes: Vec<_> = lanes.map(|lane| scope.spawn(move || play_lane(lane))).collect();
-            reports.extend(lanes.into_iter().flat_map(|lane| lane.join().expect("a lane does not panic")));
-        });
-        if reports[earlier..].iter().any(ends_run) {
-            break;
-        }
-        if let Stage::Program { profile, .. } = stage {
-            runner.program = Some(target().join(profile).join("codeq"));
-        }
-    }
-    reports
-}
-
-impl Stage {
-    fn lanes(&self) -> Vec<Vec<Step>> {
-        match self {
-            Stage::Gate(steps) => vec![steps.to_vec()],
-            Stage::Program { build, beside, .. } => vec![beside.to_vec(), vec![(PROGRAM, build)]],
-            Stage::Lanes(lanes) => lanes.iter().map(|steps| steps.to_vec()).collect(),
-        }
-    }
-
-    fn steps(&self) -> Vec<Step> {
-        self.lanes().concat()
-    }
-}
-
-/// What the steps of one run share.
-struct Runner {
-    tier: &'static str,
-    xtask: PathBuf,
-    seed: Option<u64>,
-    /// The program that this run has built.
-    program: Option<PathBuf>,
-}
-
-impl Runner {
-    /// Runs a step, then prints its output. Until then, the output is in the file `TIER-LANE.log` of the build folder.
-    fn run(&self, step: Step, lane: usize) -> Report {
-        let (begun, (_, command)) = (Instant::now(), step);
-        let log = target().join(format!("{}-{lane}.log", self.tier));
-        println!("== started: {command}");
-        let execute = || -> Result<(bool, String)> {
-            let printed = File::create(&log).with_context(|| format!("cannot create {}", log.display()))?;
-            let status = self.shell(command)?.stdout(printed.try_clone()?).stderr(printed).status()?;
-            Ok((status.success(), String::from_utf8_lossy(&std::fs::read(&log)?).into_owned()))
-        };
-        let (passed, printed) = execute().unwrap_or_else(|error| (false, format!("{error:#}")));
-        println!("== {}: {command}\n{printed}", if passed { "passed" } else { "FAILED" });
-        Report { step, took: begun.elapsed(), passed, printed }
-    }
-
-    fn shell(&self, command: &str) -> Result<Command> {
-        // Through cargo, a step would wait for the builds of another lane.
-        let mut shell = bash(&command.replace("cargo xtask", "\"$XTASK\""));
-        shell.env("XTASK", &self.xtask).envs(self.seed.map(|seed| ("SEED", seed.to_string())));
-        // No step tests a program that this run has not built.
-        shell.env_remove("CODEQ");
-        if let Some(program) = &self.program {
-            shell.env("CODEQ", program.canonicalize().with_context(|| format!("cannot find {}", program.display()))?);
-            // The free disk space of this machine must not matter.
-            shell.envs([("CODEQ_DISK_LOW", "0"), ("CODEQ_DISK_CRITICAL", "0"), ("CODEQ_DRAIN_DELAY", "0")]);
-        }
-        Ok(shell)
-    }
 }
 
 /// Formats, and applies what clippy can repair by itself.
@@ -212,52 +181,21 @@ pub(crate) fn shell(command: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns a shell that runs `command` in the root folder, and ends at the first failure.
-pub(crate) fn bash(command: &str) -> Command {
-    let mut bash = as_its_user(Command::new("bash"));
-    bash.args(["-ec", command]).current_dir(root());
-    bash
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const TIER: Tier = Tier {
-        name: "test",
-        stages: &[
-            Stage::Gate(&[("quick", "true 1"), ("broken", "false 1"), ("quick", "true 2")]),
-            Stage::Program { build: "true build", profile: "none", beside: &[("beside", "exit 1")] },
-            Stage::Lanes(&[&[("slow", "true slow")], &[("slower", "true slower")]]),
-        ],
-    };
-
-    fn commands(steps: impl IntoIterator<Item = Step>) -> Vec<&'static str> {
-        steps.into_iter().map(|(_, command)| command).collect()
-    }
+    use crate::ci::tiers::step;
 
     /// Goal: a job that uses the program builds it first, and a word that selects nothing is an error.
     #[test]
     fn a_selection_has_what_it_needs() {
-        let chosen = |text: &str| choose(&TIER, &[text.to_owned()]).map(commands).ok();
-        assert_eq!(chosen("quick").unwrap(), ["true 1", "true 2"]);
-        assert_eq!(chosen("slow").unwrap(), ["true build", "true slow"]);
-        assert_eq!(chosen("false").unwrap(), ["false 1"]);
-        assert_eq!(chosen("beside").unwrap(), ["exit 1"]);
-        assert_eq!(chosen("unknown"), None);
-    }
-
-    /// Goal: the first failure in a gate ends the run, a failure in a lane does not, and no step runs twice.
-    #[test]
-    fn only_a_gate_stops_a_run() {
-        let ran = |tier: &Tier| {
-            let mut runner = Runner { tier: tier.name, xtask: PathBuf::new(), seed: None, program: None };
-            let reports = play(tier, &choose(tier, &[]).unwrap(), &mut runner);
-            reports.iter().map(|report| (report.step.1, report.passed)).collect::<Vec<_>>()
+        let all = [step("quick", "one"), step("quick", "two"), step(BUILD, "make"), step("slow", "quick three")];
+        let chosen = |text: &str| {
+            choose(all.into(), &[text.to_owned()]).map(|steps| Vec::from_iter(steps.iter().map(|step| step.command)))
         };
-        assert_eq!(ran(&TIER), [("true 1", true), ("false 1", false)]);
-        assert_eq!(ran(&Tier { stages: &TIER.stages[1..], ..TIER }), [("exit 1", false), ("true build", true)]);
-        let lanes = Tier { name: "test", stages: &[Stage::Lanes(&[&[("a", "false; true"), ("a", "true")]])] };
-        assert_eq!(ran(&lanes), [("false; true", false), ("true", true)]);
+        assert_eq!(chosen("quick").unwrap(), ["one", "two"]);
+        assert_eq!(chosen("slow").unwrap(), ["make", "quick three"]);
+        assert_eq!(chosen("tw").unwrap(), ["two"]);
+        assert!(chosen("unknown").is_err());
     }
 }

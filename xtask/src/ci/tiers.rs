@@ -1,151 +1,212 @@
-//! The three tiers of checks. Each step is a shell command that also runs alone.
+//! The tiers of checks. Each step is a shell command that also runs alone.
 //!
-//! In `check` and `ci`, all seeds are fixed and no step asserts an upper bound on a duration, so a slow machine makes
-//! them slower, never wrong. No step is repeated, and none is optional: one that lacks a program or a right fails.
+//! In `check`, `ci` and `release`, all seeds are fixed and no step asserts an upper bound on a duration, so a slow
+//! machine makes them slower, never wrong. No step is repeated, and one that lacks a program or a permission fails.
 
 /// The README's command.
 pub(crate) const TEST: &str = "cargo test --workspace";
 
-/// The name of a job, and one of its shell commands.
-pub(super) type Step = (&'static str, &'static str);
+/// The job that builds the program for the steps after it.
+pub(super) const BUILD: &str = "build";
+
+/// One shell command of a job.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Step {
+    pub(super) job: &'static str,
+    pub(super) command: &'static str,
+    /// The step runs only if a file at these paths has changed since its last pass. Empty: it always runs.
+    pub(super) inputs: &'static [&'static str],
+}
+
+pub(super) const fn step(job: &'static str, command: &'static str) -> Step {
+    Step { job, command, inputs: &[] }
+}
+
+impl Step {
+    const fn after_changes_of(self, inputs: &'static [&'static str]) -> Step {
+        Step { inputs, ..self }
+    }
+}
 
 /// A part of a tier. It begins when the stage before it has ended.
 pub(super) enum Stage {
     /// Steps that run in their order. The first failure ends the tier.
     Gate(&'static [Step]),
-    /// A gate that builds the program for all later steps, in the folder of this profile. It runs if any of them does.
-    /// The steps `beside` run during the build, and are part of the gate.
-    Program { build: &'static str, profile: &'static str, beside: &'static [Step] },
     /// Lanes that run side by side, each with its steps in their order. A failure stops nothing.
     Lanes(&'static [&'static [Step]]),
 }
 
-pub(super) struct Tier {
-    pub(super) name: &'static str,
-    pub(super) stages: &'static [Stage],
+impl Stage {
+    pub(super) fn lanes(&self) -> &[&'static [Step]] {
+        match self {
+            Stage::Gate(steps) => std::slice::from_ref(steps),
+            Stage::Lanes(lanes) => lanes,
+        }
+    }
 }
 
-const STYLE: Stage = Stage::Gate(&[("check", "cargo fmt --all --check"), ("check", "cargo xtask tidy")]);
+pub(super) fn steps(tier: &[Stage]) -> Vec<Step> {
+    tier.iter().flat_map(|stage| stage.lanes().concat()).collect()
+}
+
+const STYLE: Stage = Stage::Gate(&[step("check", "cargo fmt --all --check"), step("check", "cargo xtask tidy")]);
 
 /// `--test '*'` adds the system tests, which `cargo test` leaves out.
-const CLIPPY: Step = ("check", "cargo clippy --workspace --all-targets --test '*' --locked -- -D warnings");
+const CLIPPY: Step = step("check", "cargo clippy --workspace --all-targets --test '*' --locked -- -D warnings");
 
-const TESTS: Step = ("check", TEST);
-
-const RECORDED_SEEDS: Step = ("check", "cargo xtask sim --regress");
+const TESTS: Step = step("check", TEST);
+const ALERT_RULES: Step = step("packages", "go -C deploy/monitoring/test test -count=1 .");
+const CHART: Step = step("packages", "cargo xtask chart");
 
 /// Before each commit. It needs no root, and installs no program.
-pub(super) const CHECK: Tier = Tier {
-    name: "check",
-    stages: &[STYLE, Stage::Gate(&[CLIPPY, TESTS, RECORDED_SEEDS, ("check", "cargo xtask changed-sdks")])],
-};
+pub(super) const CHECK: &[Stage] = &[STYLE, Stage::Gate(&[CLIPPY, TESTS, step("check", "cargo xtask changed-sdks")])];
 
-/// For each change. It keeps two cores busy throughout, so a step costs its processor time in any lane. A check that
-/// compiles a release or further dependencies belongs to the nightly tier.
-pub(super) const CI: Tier = Tier {
-    name: "ci",
-    stages: &[
-        STYLE,
-        Stage::Gate(&[
-            ("manifests", "cargo xtask tool cargo-deny --locked check bans licenses sources"),
-            // This package is outside the workspace, so no other step checks it.
-            ("manifests", "cargo tree --offline --depth 1 --manifest-path compat/cli/install/Cargo.toml"),
-            ("manifests", "cargo xtask tool actionlint"),
-            ("manifests", "make help | grep '^test-unit '"),
-            CLIPPY,
-        ]),
-        // With the programs of the simulator, so that cargo compiles the crates that they share once.
-        Stage::Program {
-            build: "nice -n 19 cargo build --profile checked --locked --workspace --bin codeq --bin sim \
-                    --test scenarios",
-            profile: "checked",
-            beside: &[TESTS],
-        },
-        Stage::Lanes(&[CLUSTERS, CLIENTS, COMPILERS]),
-    ],
-};
+/// For each change, on the development build. It keeps two cores busy throughout, so a step costs its processor time in
+/// any lane. With `nice`, steps that only compute get the time that the other lanes leave.
+pub(super) const CI: &[Stage] = &[
+    STYLE,
+    Stage::Gate(&[
+        step("manifests", "cargo xtask tool cargo-deny --locked check bans licenses sources"),
+        // This package is outside the workspace, so no other step checks it.
+        step("manifests", "cargo tree --offline --depth 1 --manifest-path compat/cli/install/Cargo.toml"),
+        step("manifests", "cargo xtask tool actionlint"),
+        step("manifests", "make help | grep '^test-unit '"),
+        CLIPPY,
+        step(BUILD, "cargo build --locked --workspace --bins --examples --tests --test system"),
+    ]),
+    Stage::Lanes(&[
+        &[TESTS],
+        &[step("releases", "nice -n 19 cargo xtask surface"), step("releases", "nice -n 19 cargo xtask semver")],
+    ]),
+    Stage::Lanes(&[CLUSTERS, DEPLOYMENT, &[step("simulator", "nice -n 19 cargo xtask determinism")]]),
+    // Beside the load of the clusters, the servers of these tests would answer too late.
+    Stage::Lanes(&[&[step("sdks", "cargo xtask sdks --skip-unchanged")], COMPUTATIONS]),
+];
 
-/// These mostly wait.
 const CLUSTERS: &[Step] = &[
-    ("faults", "cargo xtask faults --quick --skip bodies"),
-    ("full", "cargo xtask full --quick"),
-    ("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
-    ("documents", "cargo xtask documents"),
-    ("dashboard", "cargo xtask dashboard @quick"),
+    step("releases", "cargo xtask upgrade --latest --only old-leader"),
+    step("faults", "cargo xtask faults --quick --skip bodies"),
+    step("full", "cargo xtask full --quick"),
+    step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
+    step("workflows", "cargo xtask workflows --seeds 6"),
 ];
 
-const CLIENTS: &[Step] = &[
-    ("sdks", "cargo xtask sdks --no-releases"),
-    ("workflows", "cargo xtask workflows --seeds 6"),
-    ("packages", "go -C deploy/monitoring/test test -count=1 ."),
-    ("packages", "cargo xtask chart"),
-    ("packages", "cargo xtask dist --check --no-image"),
+const DEPLOYMENT: &[Step] = &[
+    step("documents", "cargo xtask documents"),
+    step("dashboard", "cargo xtask dashboard @quick").after_changes_of(&[
+        "dashboard",
+        "crates/api",
+        "crates/http-api",
+        "docs/reference/routes.md",
+        "xtask/src/dashboard.rs",
+    ]),
+    ALERT_RULES.after_changes_of(&["deploy/monitoring", "crates/observe"]),
+    CHART.after_changes_of(&["deploy/helm", "docs/reference", "xtask/src/chart"]),
+    step("packages", "cargo xtask dist --check --no-image").after_changes_of(&[
+        "Cargo.lock",
+        "dashboard/package-lock.json",
+        "deploy",
+        "xtask/src/binary.rs",
+        "xtask/src/dist",
+    ]),
 ];
 
-/// These only compute. With `nice`, they get the time that the other lanes leave.
-const COMPILERS: &[Step] = &[
-    RECORDED_SEEDS,
-    ("cross", "nice -n 19 cargo xtask cross --quick"),
-    ("simulator", "CODEQ_SCENARIOS=.txt nice -n 19 cargo test --profile checked --workspace --test scenarios"),
-    ("simulator", "nice -n 19 cargo xtask determinism"),
-    ("simulator", "nice -n 19 cargo xtask sim --seed 1000 --seeds 40 --go-on"),
+const COMPUTATIONS: &[Step] = &[
+    step("simulator", "nice -n 19 cargo xtask sim --regress"),
+    step("cross", "nice -n 19 cargo xtask cross --quick"),
+    step("simulator", "CODEQ_SCENARIOS=.txt nice -n 19 cargo test --profile checked -p sim --test scenarios"),
+    step("simulator", "nice -n 19 cargo xtask sim --seed 1000 --seeds 40 --go-on"),
 ];
 
-/// Daily, and before a release, on a machine that does nothing else. `$SEED` is new in each run, and
-/// `CODEQ_TEST_TIMED` makes the tests assert their bounds on durations.
-pub(super) const NIGHTLY: Tier = Tier {
-    name: "nightly",
-    stages: &[
-        Stage::Lanes(&[&[
-            ("seeds", "cargo xtask sim --seed $SEED --minutes 60 --go-on --covered"),
-            (
-                "seeds",
-                "CODEQ_MODEL_SEED=$SEED CODEQ_MODEL_CASES=4000 cargo test --profile checked --workspace --test model",
-            ),
-            ("seeds", "CODEQ_MODEL_SEED=$SEED CODEQ_FUZZ_SEED=$SEED cargo test --workspace --no-fail-fast"),
-            ("planted", "cargo xtask planted"),
-            ("fuzz", "cargo xtask fuzz"),
-            ("cross", "cargo xtask cross"),
-            ("audit", "cargo xtask tool cargo-deny --locked check advisories"),
-            ("timed", "CODEQ_TEST_TIMED=1 cargo test --workspace --no-fail-fast -- --test-threads 1"),
-            (
-                "newest",
-                "copy=$(mktemp -d); trap 'rm -rf \"$copy\"' EXIT; git clone --quiet . \"$copy\"; cd \"$copy\"; \
-                 cargo update; cargo test --workspace --no-fail-fast",
-            ),
-            // Everything gets the lowest priority. Otherwise the load would starve the steps of `ci` that use `nice`.
-            (
-                "load",
-                "renice -n 19 -p $$; trap 'kill $(jobs -p)' EXIT; for _ in 1 2; do yes >/dev/null & done; \
-                 cargo xtask ci",
-            ),
-        ]]),
-        // The README's build.
-        Stage::Program { build: "cargo build --release --locked", profile: "release", beside: &[] },
-        Stage::Lanes(&[&[
-            ("faults", "CODEQ_TEST_TIMED=1 cargo xtask faults --seed $SEED"),
-            ("workflows", "cargo xtask workflows --seed $SEED --seeds 500"),
-            ("full", "cargo xtask full"),
-            ("backlog", "CODEQ_TEST_TIMED=1 cargo xtask backlog"),
-            ("upgrade", "CODEQ_TEST_TIMED=1 cargo xtask upgrade"),
-            ("upgrade", "cargo xtask semver"),
-            ("soak", "CODEQ_TEST_TIMED=1 cargo xtask soak"),
-            ("sdks", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases"),
-            ("sdks", "cargo xtask sdks --renewal"),
-            ("sdks", "cd sdks/typescript && npm ci && npm run build && CODEQ_PROGRAM=$CODEQ npm run test:platforms"),
-            ("newest", "CODEQ_TEST_NEWEST=1 cargo xtask sdks python"),
-            ("dashboard", "CODEQ_TEST_TIMED=1 cargo xtask dashboard"),
-            ("counterparts", "cargo xtask interop"),
-            ("counterparts", "cargo xtask openapi --seed $SEED --examples 250"),
-            ("packages", "cargo xtask image"),
-            ("packages", "cargo xtask systemd"),
-            ("packages", "cargo xtask kubernetes"),
-            ("packages", "cargo xtask site"),
-            ("bench", "cargo xtask operating-targets"),
-            ("bench", "cargo xtask bench"),
-        ]]),
-    ],
-};
+/// Before a release, after `ci`. `$CODEQ` is the file that the packages contain.
+pub(super) const RELEASE: &[Stage] = &[
+    // This step builds the released programs, which later ones use.
+    Stage::Lanes(&[&[step("upgrade", "cargo xtask upgrade"), step("upgrade", "cargo xtask surface")]]),
+    Stage::Lanes(&[
+        &[
+            step("faults", "cargo xtask faults --quick"),
+            step("faults", "cargo xtask faults --rounds 3 --skip idle"),
+            step("full", "cargo xtask full --nodes 3 --disk-mib 256"),
+            step("backlog", "cargo xtask backlog --tasks 1000000"),
+            step("workflows", "cargo xtask workflows --seeds 100"),
+        ],
+        &[
+            step("sdks", "cargo xtask sdks --all-releases"),
+            step("sdks", "cd sdks/typescript; npm ci; npm run build; CODEQ_PROGRAM=$CODEQ npm run test:platforms"),
+        ],
+    ]),
+    Stage::Lanes(&[&[step("soak", "cargo xtask soak --minutes 10")], &[step("sdks", "cargo xtask sdks --renewal=10")]]),
+    Stage::Lanes(&[
+        // These steps start and stop Docker.
+        &[
+            step("documents", "cargo xtask documents"),
+            step("packages", "cargo xtask image"),
+            step("packages", "cargo xtask systemd"),
+            step("packages", "cargo xtask kubernetes --only upgrade --only failures"),
+            step("dist", "cargo xtask dist --check"),
+            step("dist", "dpkg-deb --fsys-tarfile target/dist/*.deb | tar -xO ./usr/bin/codeq | cmp - \"$CODEQ\""),
+        ],
+        &[
+            ALERT_RULES,
+            CHART,
+            step("dashboard", "cargo xtask dashboard"),
+            step("counterparts", "cargo xtask interop"),
+            step("counterparts", "cargo xtask openapi"),
+            step("documents", "cargo xtask site"),
+        ],
+    ]),
+];
+
+/// What `explore` runs on an idle machine: whatever can fail without a commit, and the longest forms of the tests. Each
+/// has the minutes that it takes on two cores, roughly and without the first build. `$SEED` is new each time.
+pub(super) const SEARCHES: &[(u64, Step)] = &[
+    (5, step("seeds", "cargo xtask sim --seed $SEED --minutes 5 --go-on")),
+    (60, step("seeds", "cargo xtask sim --seed $SEED --minutes 60 --go-on --covered")),
+    (
+        10,
+        step(
+            "seeds",
+            "CODEQ_MODEL_SEED=$SEED CODEQ_MODEL_CASES=4000 cargo test --profile checked --package queue --test model",
+        ),
+    ),
+    (10, step("seeds", "CODEQ_MODEL_SEED=$SEED CODEQ_FUZZ_SEED=$SEED cargo test --workspace --no-fail-fast")),
+    (1, step("workflows", "cargo xtask workflows --seed $SEED --seeds 40")),
+    (15, step("planted", "cargo xtask planted --sample $SEED")),
+    (30, step("fuzz", "cargo xtask fuzz --minutes 30")),
+    (10, step("counterparts", "cargo xtask openapi --seed $SEED --examples 250")),
+    (120, step("faults", "cargo xtask faults --seed $SEED")),
+    (120, step("full", "cargo xtask full")),
+    (60, step("backlog", "cargo xtask backlog")),
+    (60, step("soak", "cargo xtask soak")),
+    (25, step("packages", "cargo xtask kubernetes")),
+    (20, step("cross", "cargo xtask cross")),
+    (1, step("audit", "cargo xtask tool cargo-deny --locked check advisories")),
+    // A client that waits for a time limit instead of an event differs only in its duration.
+    (30, step("timed", "CODEQ_TEST_TIMED=1 cargo test --workspace --no-fail-fast -- --test-threads 1")),
+    (60, step("timed", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases")),
+    (15, step("timed", "CODEQ_TEST_TIMED=1 cargo xtask dashboard")),
+    (10, step("newest", "CODEQ_TEST_NEWEST=1 cargo xtask sdks --no-releases python")),
+    (
+        25,
+        step(
+            "newest",
+            "copy=$(mktemp -d); trap 'rm -rf \"$copy\"' EXIT; git clone --quiet . \"$copy\"; cd \"$copy\"; \
+             cargo update; cargo test --workspace --no-fail-fast",
+        ),
+    ),
+    // Everything gets the lowest priority. Otherwise the load would starve the steps of `ci` that use `nice`.
+    (
+        90,
+        step(
+            "load",
+            "renice -n 19 -p $$; trap 'kill $(jobs -p)' EXIT; for _ in 1 2; do yes >/dev/null & done; cargo xtask ci",
+        ),
+    ),
+];
+
+/// The figures.
+pub(super) const BENCH: &[Stage] =
+    &[Stage::Lanes(&[&[step("bench", "cargo xtask bench"), step("bench", "cargo xtask bench --only operations")]])];
 
 #[cfg(test)]
 mod tests {
@@ -155,32 +216,51 @@ mod tests {
 
     use super::*;
 
-    /// Goal: no check is forgotten. Each command of xtask is a step of some tier, or is no check.
+    fn repeatable() -> Vec<Step> {
+        [CHECK, CI, RELEASE].map(steps).concat()
+    }
+
+    /// Goal: no check is forgotten. Each command of xtask is a step of some tier, or is no check, and each step has
+    /// valid arguments.
     #[test]
     fn every_check_has_a_tier() {
-        let no_checks = ["check", "nightly", "fix", "reference", "judge", "pgo"];
-        let steps = [CHECK, CI, NIGHTLY].into_iter().flat_map(|tier| tier.stages).flat_map(Stage::steps);
-        let called = steps.filter_map(|(_, command)| command.split_once("cargo xtask ")?.1.split(' ').next());
-        let called: Vec<&str> = called.chain(no_checks).collect();
+        let mut called = vec!["check", "release", "explore", "nightly", "fix", "reference", "pgo"];
+        for step in repeatable().into_iter().chain(steps(BENCH)).chain(SEARCHES.iter().map(|(_, step)| *step)) {
+            let Some((_, arguments)) = step.command.split_once("cargo xtask ") else { continue };
+            let words = format!("xtask {arguments}").replace("$SEED", "1");
+            crate::Arguments::command().try_get_matches_from(words.split(' ')).expect(step.command);
+            called.extend(arguments.split(' ').next());
+        }
         for command in crate::Arguments::command().get_subcommands() {
             assert!(called.contains(&command.get_name()), "no tier runs `cargo xtask {}`", command.get_name());
         }
     }
 
-    /// Goal: the workflow runs every job of the nightly tier.
+    /// Goal: the workflow runs every search.
     #[test]
-    fn the_workflow_names_each_nightly_job() {
+    fn the_workflow_names_each_search() {
         let workflow = include_str!("../../../.github/workflows/ci.yml");
         let listed = workflow.lines().find_map(|line| line.trim().strip_prefix("job: [")?.strip_suffix(']')).unwrap();
-        let jobs = NIGHTLY.stages.iter().flat_map(Stage::steps).map(|(job, _)| job).filter(|job| *job != "program");
-        assert_eq!(listed.split(", ").collect::<BTreeSet<_>>(), jobs.collect());
+        assert_eq!(listed.split(", ").collect::<BTreeSet<_>>(), SEARCHES.iter().map(|(_, step)| step.job).collect());
     }
 
-    /// Goal: the result of `check` and `ci` depends neither on the day nor on the speed of the machine.
+    /// Goal: the Go that the workflow installs, which is that of the first module, builds the other ones.
     #[test]
-    fn only_the_nightly_tier_has_new_seeds_and_bounds_on_durations() {
-        for (_, command) in [CHECK, CI].into_iter().flat_map(|tier| tier.stages).flat_map(Stage::steps) {
-            assert!(!command.contains("$SEED") && !command.contains(harness::TIMED), "{command}");
+    fn the_checks_need_one_version_of_go() {
+        let modules = [
+            include_str!("../../../deploy/monitoring/test/go.mod"),
+            include_str!("../../../bench/peers/go.mod"),
+            include_str!("../../interop/collector/go.mod"),
+        ];
+        let versions = modules.map(|module| module.lines().find(|line| line.starts_with("go ")).unwrap());
+        assert_eq!(versions, [versions[0]; 3]);
+    }
+
+    /// Goal: the result of `check`, `ci` and `release` depends neither on the day nor on the speed of the machine.
+    #[test]
+    fn only_searches_have_new_seeds_and_bounds_on_durations() {
+        for Step { command, .. } in repeatable() {
+            assert!(!["$SEED", harness::TIMED, "NEWEST", "advisories"].iter().any(|word| command.contains(word)));
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::binary::Binary;
 use crate::dist::content::File;
 use crate::dist::dependencies::Dependencies;
 use crate::dist::release::Release;
-use crate::docker::{has_daemon, printed};
+use crate::docker::{Engine, has_daemon, printed};
 use crate::image;
 use crate::programs::{Program, install, target};
 
@@ -31,7 +31,8 @@ use crate::programs::{Program, install, target};
 pub(crate) struct DistArgs {
     #[command(flatten)]
     program: Program,
-    /// Install and run each package in an empty root folder. Requires root. Installs dpkg and rpm if they are missing.
+    /// Install and run each package in an empty root folder. Requires root. Installs dpkg, rpm and Docker if they are
+    /// missing.
     #[arg(long)]
     check: bool,
     /// Do not build the container image, which requires a running Docker daemon.
@@ -52,8 +53,9 @@ pub(crate) fn run(args: &DistArgs) -> Result<()> {
     if args.apart {
         return check::apart(&release, &dist);
     }
+    let _engine = (args.check && !args.no_image).then(Engine::running).transpose()?;
     ensure!(args.no_image || has_daemon(), "no Docker daemon answers; start one, or omit the image with --no-image");
-    let program = args.program.path()?;
+    let program = args.program.optimised()?;
     if dist.exists() {
         std::fs::remove_dir_all(&dist).with_context(|| format!("cannot remove {}", dist.display()))?;
     }

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use crate::image::{Rootfs, libraries};
 use crate::kubernetes::shell::bash;
 use crate::programs::Folder;
+use crate::releases::LATEST;
 use crate::tools::{AGE, RCLONE};
-use crate::upgrade::LATEST;
 
 /// Imports the images of `program`, of the latest release, of the backup job and of the pods' sandbox.
 pub(super) fn import(program: &Path) -> Result<()> {

@@ -23,8 +23,8 @@ use crate::kubernetes::cluster::{Cluster, HOME};
 use crate::kubernetes::operator::Operator;
 use crate::kubernetes::scenarios::Scenario;
 use crate::programs::{Folder, Program, install, target};
+use crate::releases::{self, LATEST};
 use crate::tools::{AGE, COREDNS, ETCD, HELM, KUBECTL, RCLONE};
-use crate::upgrade::{self, LATEST};
 
 #[derive(Args)]
 pub(crate) struct KubernetesArgs {
@@ -61,7 +61,7 @@ pub(crate) fn run(args: &KubernetesArgs) -> Result<()> {
     if std::env::var_os(KEPT).is_some() {
         return run_scenarios(&args.only);
     }
-    let program = args.program.path()?;
+    let program = args.program.optimised()?;
     let Some(folder) = &args.apart else { return prepare(&program) };
     let begun = Instant::now();
     let cgroup = isolation::enter(folder)?;
@@ -73,9 +73,7 @@ pub(crate) fn run(args: &KubernetesArgs) -> Result<()> {
 /// Installs the programs, which needs the machine's network, and then runs this command again without it.
 fn prepare(program: &Path) -> Result<()> {
     install(&NEEDS)?;
-    if !LATEST.program(None).exists() {
-        upgrade::build(&LATEST, &LATEST.program(None))?;
-    }
+    releases::program(&LATEST)?;
     let folder = Folder::new("kubernetes")?;
     fs::create_dir(folder.within("bin"))?;
     symlink(program, folder.within("bin/codeq"))?;

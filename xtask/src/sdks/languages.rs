@@ -19,6 +19,20 @@ pub(crate) const SDK_DOCUMENTS: &[&str] = &[
     "sdks/typescript/examples/express/README.md",
 ];
 
+/// The steps that `--skip-unchanged` leaves out: a change of the server alone hardly affects them.
+pub(super) const OCCASIONAL: [&str; 4] = ["lint", "package", "boot3", "celery"];
+
+/// What these steps read besides the folder of their SDK.
+pub(super) const OCCASIONAL_INPUTS: &[&str] = &[
+    "bench/peers",
+    "deploy/monitoring/test",
+    "sdks/conformance",
+    "sdks/spring-boot",
+    "xtask/interop",
+    "xtask/site",
+    "xtask/src/sdks",
+];
+
 /// An SDK.
 pub(super) struct Sdk {
     pub(super) name: &'static str,
@@ -44,26 +58,66 @@ pub(super) struct Sdk {
     pub(super) released: Released,
 }
 
-/// Each SDK needs Python, which runs the conformance scenarios.
+/// Each SDK needs Python, which runs the conformance scenarios. The longest start first.
 pub(super) const SDKS: &[Sdk] = &[
-    // `cargo test` and clippy check the rest of this SDK, and the programs of the manual, as of any crate.
-    // `--workspace` selects the features with which `cargo test --workspace` has built the dependencies.
     Sdk {
-        name: "rust",
-        title: "Rust",
-        folder: "crates/client",
+        name: "python",
+        title: "Python",
+        folder: "sdks/python",
         needs: &[PYTHON],
-        language: "rust",
-        programs: &[],
-        steps: &[(
-            "build",
-            "cd \"$CHECKOUT\"; cargo build --locked --profile \"$PROFILE\" --workspace --example conformance
-            cp \"${CARGO_TARGET_DIR:-target}/${PROFILE/dev/debug}/examples/conformance\" \"$OLDPWD/subject\"",
-        )],
-        producer: "",
-        worker: "",
-        subject: "./subject",
-        released: released::RUST,
+        language: "python",
+        programs: &[("sdks/python/README.md", "mail.py"), (GUIDES[0], "producer.py"), (GUIDES[1], "worker.py")],
+        steps: &[
+            ("build", "python3 -m venv venv; venv/bin/pip wheel --quiet --no-deps --wheel-dir dist \"$SDK\""),
+            ("install", "venv/bin/pip install --quiet --no-compile dist/*.whl"),
+            ("readme", "venv/bin/python mail.py"),
+            (
+                "package",
+                "venv/bin/python -m zipfile -l dist/*.whl | grep licenses/LICENSE
+                git init --quiet repository; mkdir repository/sdks; cp -r \"$SDK\" repository/sdks
+                git -C repository add .
+                git -C repository -c user.name=test -c user.email=test@example.com commit --quiet --message test
+                url=git+file://$PWD/repository#subdirectory=sdks/python
+                venv/bin/pip install --quiet --no-compile --target from-git \"$url\"
+                PYTHONPATH=from-git python3 -c 'import codeq.testing'",
+            ),
+            ("tools", "venv/bin/pip install --quiet --no-compile \"$(echo dist/*.whl)[dev]\""),
+            (
+                "lint",
+                "cd \"$SDK\"; tools=$OLDPWD/venv/bin
+                folders=(. ../conformance ../../bench/peers/sdks ../../xtask/interop ../../xtask/site)
+                $tools/ruff check --config pyproject.toml \"${folders[@]}\"
+                $tools/ruff format --check --config pyproject.toml --exclude '*.md' \"${folders[@]}\"
+                $tools/mypy",
+            ),
+            ("tests", "cd \"$SDK\"; \"$OLDPWD/venv/bin/pytest\""),
+            (
+                "tools",
+                "PIP_CONSTRAINT= venv/bin/pip install --quiet --no-compile --no-deps --target oldest \
+                    --requirement \"$SDK/oldest-celery.txt\"",
+            ),
+            // The other tests mostly wait for leases, which do not depend on the version.
+            (
+                "celery",
+                "cd \"$SDK\"; PYTHONPATH=$OLDPWD/oldest \"$OLDPWD/venv/bin/pytest\" tests/test_celery*.py \
+                    -k 'not leases and not lost_worker and not leader'",
+            ),
+            // Django's tasks need Python 3.12.
+            (
+                "tools",
+                "if python3 -c 'import sys; sys.exit(sys.version_info < (3, 12))'; then python3 -m venv django
+                elif ! PYENV_VERSION=3.12 python3.12 -m venv django; then
+                    rm -rf django
+                    micromamba create --yes --quiet --prefix \"$PWD/django\" -c conda-forge python=3.12 pip
+                fi
+                django/bin/python -m pip install --quiet --no-compile \"$(echo dist/*.whl)[django]\" pytest",
+            ),
+            ("django", "cd \"$SDK\"; \"$OLDPWD/django/bin/pytest\" tests/test_django*.py"),
+        ],
+        producer: "venv/bin/python producer.py",
+        worker: "venv/bin/python worker.py",
+        subject: "venv/bin/python ../sdks/python/conformance.py",
+        released: released::PYTHON,
     },
     Sdk {
         name: "java",
@@ -149,65 +203,6 @@ pub(super) const SDKS: &[Sdk] = &[
         released: released::TYPESCRIPT,
     },
     Sdk {
-        name: "python",
-        title: "Python",
-        folder: "sdks/python",
-        needs: &[PYTHON],
-        language: "python",
-        programs: &[("sdks/python/README.md", "mail.py"), (GUIDES[0], "producer.py"), (GUIDES[1], "worker.py")],
-        steps: &[
-            ("build", "python3 -m venv venv; venv/bin/pip wheel --quiet --no-deps --wheel-dir dist \"$SDK\""),
-            ("install", "venv/bin/pip install --quiet --no-compile dist/*.whl"),
-            ("readme", "venv/bin/python mail.py"),
-            (
-                "package",
-                "venv/bin/python -m zipfile -l dist/*.whl | grep licenses/LICENSE
-                git init --quiet repository; mkdir repository/sdks; cp -r \"$SDK\" repository/sdks
-                git -C repository add .
-                git -C repository -c user.name=test -c user.email=test@example.com commit --quiet --message test
-                url=git+file://$PWD/repository#subdirectory=sdks/python
-                venv/bin/pip install --quiet --no-compile --target from-git \"$url\"
-                PYTHONPATH=from-git python3 -c 'import codeq.testing'",
-            ),
-            ("tools", "venv/bin/pip install --quiet --no-compile \"$(echo dist/*.whl)[dev]\""),
-            (
-                "lint",
-                "cd \"$SDK\"; tools=$OLDPWD/venv/bin
-                folders=(. ../conformance ../../bench/peers/sdks ../../xtask/interop ../../xtask/site)
-                $tools/ruff check --config pyproject.toml \"${folders[@]}\"
-                $tools/ruff format --check --config pyproject.toml --exclude '*.md' \"${folders[@]}\"
-                $tools/mypy",
-            ),
-            ("tests", "cd \"$SDK\"; \"$OLDPWD/venv/bin/pytest\""),
-            (
-                "tools",
-                "PIP_CONSTRAINT= venv/bin/pip install --quiet --no-compile --no-deps --target oldest \
-                    --requirement \"$SDK/oldest-celery.txt\"",
-            ),
-            // The other tests mostly wait for leases, which do not depend on the version.
-            (
-                "celery",
-                "cd \"$SDK\"; PYTHONPATH=$OLDPWD/oldest \"$OLDPWD/venv/bin/pytest\" tests/test_celery*.py \
-                    -k 'not leases and not lost_worker and not leader'",
-            ),
-            // Django's tasks need Python 3.12.
-            (
-                "tools",
-                "if python3 -c 'import sys; sys.exit(sys.version_info < (3, 12))'; then python3 -m venv django
-                elif ! PYENV_VERSION=3.12 python3.12 -m venv django; then
-                    rm -rf django
-                    micromamba create --yes --quiet --prefix \"$PWD/django\" -c conda-forge python=3.12 pip
-                fi
-                django/bin/python -m pip install --quiet --no-compile \"$(echo dist/*.whl)[django]\" pytest",
-            ),
-            ("django", "cd \"$SDK\"; \"$OLDPWD/django/bin/pytest\" tests/test_django*.py"),
-        ],
-        producer: "venv/bin/python producer.py",
-        worker: "venv/bin/python worker.py",
-        subject: "venv/bin/python ../sdks/python/conformance.py",
-        released: released::PYTHON,
-    },
-    Sdk {
         name: "go",
         title: "Go",
         folder: "sdks/go",
@@ -262,5 +257,24 @@ pub(super) const SDKS: &[Sdk] = &[
         worker: "bin/worker",
         subject: "./subject",
         released: released::GO,
+    },
+    // `cargo test` and clippy check the rest of this SDK, and the programs of the manual, as of any crate.
+    // `--workspace` selects the features with which `cargo test --workspace` has built the dependencies.
+    Sdk {
+        name: "rust",
+        title: "Rust",
+        folder: "crates/client",
+        needs: &[PYTHON],
+        language: "rust",
+        programs: &[],
+        steps: &[(
+            "build",
+            "cd \"$CHECKOUT\"; cargo build --locked --profile \"$PROFILE\" --workspace --example conformance
+            cp \"$BUILT/${PROFILE/dev/debug}/examples/conformance\" \"$OLDPWD/subject\"",
+        )],
+        producer: "",
+        worker: "",
+        subject: "./subject",
+        released: released::RUST,
     },
 ];

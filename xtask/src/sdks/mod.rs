@@ -19,14 +19,15 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::machine::machine;
+use crate::passes::Pass;
 use crate::programs::{self, Folder, HAPROXY, NGINX, Program, install};
+use crate::releases::{LATEST, RELEASES};
 use crate::repository::{output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
-use crate::sdks::languages::{GUIDES, SDKS, Sdk};
+use crate::sdks::languages::{GUIDES, OCCASIONAL, OCCASIONAL_INPUTS, SDKS, Sdk};
 pub(crate) use crate::sdks::maven::with_maven;
-use crate::sdks::released::Released;
+use crate::sdks::released::{Pairing, Released};
 use crate::sdks::site::{Site, Step, is_set, write_program};
-use crate::upgrade::{LATEST, RELEASES};
 
 #[derive(Args)]
 pub(crate) struct SdksArgs {
@@ -53,6 +54,10 @@ pub(crate) struct SdksArgs {
     /// Do not test the compatibility with a release.
     #[arg(long, conflicts_with = "all_releases")]
     no_releases: bool,
+    /// Leave out the linters, the packaging and the older frameworks of an SDK that has not changed since they passed.
+    /// Do not run the released tests with today's SDK if its own tests include them unchanged.
+    #[arg(long)]
+    skip_unchanged: bool,
     /// Number of languages that run side by side. Default: 3, or 1 if the variable CODEQ_TEST_TIMED is set.
     #[arg(long)]
     jobs: Option<usize>,
@@ -91,7 +96,7 @@ const TASKS_PER_SECOND: u32 = 20_000;
 /// Fails if a program cannot be installed or a step fails.
 pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     let chosen = choose(&args.languages, if args.quick { harness::require } else { install })?;
-    let program = args.program.path()?;
+    let program = if args.measure.is_some() { args.program.optimised()? } else { args.program.path()? };
     // Outside the checkout, so that no tool finds the checkout's settings or packages in a parent folder.
     let outside = Folder::below(&std::env::temp_dir(), "sdks")?;
     let folder = &outside.0;
@@ -117,7 +122,7 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
         let job = || {
             let mut failures = Vec::new();
             while let Some(sdk) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let pair_all = |()| releases.iter().try_for_each(|release| pair(sdk, &site, release));
+                let pair_all = |()| releases.iter().try_for_each(|release| pair(sdk, &site, release, args));
                 failures.extend(test(sdk, &site, args).and_then(pair_all).with_context(|| sdk.name).err());
             }
             failures
@@ -185,6 +190,7 @@ fn copy_sdks(folder: &Path) -> Result<()> {
 /// The sources of a release.
 struct Sources {
     version: &'static str,
+    commit: &'static str,
     folder: PathBuf,
 }
 
@@ -194,8 +200,11 @@ fn extract(is_all: bool, folder: &Path) -> Result<Vec<Sources>> {
     for release in RELEASES.iter().rev().take(if is_all { usize::MAX } else { 1 }) {
         let folder = folder.join(format!("release-{}", release.version));
         release.extract(&folder)?;
+        for test in released::NO_PROMISES.iter().filter(|_| release.version == LATEST.version) {
+            std::fs::remove_file(folder.join(test)).with_context(|| format!("the release lacks {test}"))?;
+        }
         if folder.join("sdks/conformance").exists() {
-            extracted.push(Sources { version: release.version, folder });
+            extracted.push(Sources { version: release.version, commit: release.commit, folder });
         }
     }
     ensure!(!extracted.is_empty(), "the last release has no SDKs");
@@ -209,31 +218,60 @@ fn manual(sdk: &Sdk) -> Option<Step> {
 
 /// Tests today's SDK.
 fn test(sdk: &Sdk, site: &Site<'_>, args: &SdksArgs) -> Result<()> {
-    let own = sdk.steps.iter().copied().chain(manual(sdk));
-    let steps: Vec<Step> = if args.only.is_empty() { own.collect() } else { build_steps(sdk).collect() };
+    let place = site.today(sdk)?;
     let conformance = (!args.quick).then_some(("conformance", CONFORMANCE));
-    site.run_steps(&site.today(sdk)?, steps.into_iter().chain(conformance)).map(drop)
+    if !args.only.is_empty() {
+        return site.run_steps(&place, build_steps(sdk).chain(conformance)).map(drop);
+    }
+    let pass = Pass::of(sdk.name, &[&[sdk.folder], OCCASIONAL_INPUTS].concat(), None)?;
+    let is_unchanged = args.skip_unchanged && pass.is_recorded();
+    let (skipped, own): (Vec<Step>, _) =
+        sdk.steps.iter().partition(|step| is_unchanged && OCCASIONAL.contains(&step.0));
+    skipped.iter().for_each(|(name, _)| println!("{:28} {name:12} unchanged", sdk.name));
+    site.run_steps(&place, own.into_iter().chain(manual(sdk)).chain(conformance))?;
+    if args.skip_unchanged { pass.record() } else { Ok(()) }
 }
 
-/// Tests the compatibility of an SDK with a release.
-fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources) -> Result<()> {
-    let Released { programs, sdk: released_sdk, surface } = &sdk.released;
-    let scenarios = ("conformance", released::PROGRAM_SCENARIOS);
-    let place = site.place(sdk, format!("{}-{}-programs", sdk.name, release.version), programs.subject)?;
-    symlink(&release.folder, place.folder.join("release"))?;
-    // In 0.3.0, only the guides and the READMEs have programs.
-    let is_released =
-        |document: &str| release.version != "0.3.0" || GUIDES.contains(&document) || document.starts_with(sdk.folder);
-    for (document, file) in sdk.programs.iter().filter(|(document, _)| is_released(document)) {
-        write_program(sdk, &release.folder.join(document), &place.folder.join(file))?;
+/// Tests the compatibility of an SDK with a release, in both directions at once.
+fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources, args: &SdksArgs) -> Result<()> {
+    let Released { suite, programs, sdk: released_sdk, surface } = &sdk.released;
+    let place = |kind: &str, pairing: &Pairing| {
+        let place = site.place(sdk, format!("{}-{}-{kind}", sdk.name, release.version), pairing.subject)?;
+        symlink(&release.folder, place.folder.join("release"))?;
+        anyhow::Ok(place)
+    };
+    let if_latest = |step: Step| (release.version == LATEST.version).then_some(step);
+    let with_todays_sdk = || {
+        let place = place("programs", programs)?;
+        // In 0.3.0, only the guides and the READMEs have programs.
+        let is_released = |document: &str| {
+            release.version != "0.3.0" || GUIDES.contains(&document) || document.starts_with(sdk.folder)
+        };
+        for (document, file) in sdk.programs.iter().filter(|(document, _)| is_released(document)) {
+            write_program(sdk, &release.folder.join(document), &place.folder.join(file))?;
+        }
+        let mut steps = Vec::from_iter([("build", programs.build)].into_iter().chain(manual(sdk)));
+        let changed = ["diff", "--name-only", "--diff-filter=a", release.commit, "--", "sdks/conformance"];
+        if args.skip_unchanged && output(Command::new("git").args(changed).args(*suite))?.is_empty() {
+            println!("{:28} has run the tests of {} as its own", sdk.name, release.version);
+        } else {
+            steps.push(("conformance", released::PROGRAM_SCENARIOS));
+            steps.extend(if_latest(("tests", programs.tests)));
+        }
+        site.run_steps(&place, steps)
+    };
+    let with_released_sdk = || {
+        let steps = [("build", released_sdk.build), ("conformance", released::SDK_SCENARIOS)];
+        let of_latest = [("tests", released_sdk.tests)].into_iter().chain(surface.map(|script| ("surface", script)));
+        site.run_steps(&place("sdk", released_sdk)?, steps.into_iter().chain(of_latest.filter_map(if_latest)))
+    };
+    if harness::is_timed() {
+        return with_todays_sdk().and(with_released_sdk()).map(drop);
     }
-    site.run_steps(&place, [("build", programs.build)].into_iter().chain(manual(sdk)).chain([scenarios]))?;
-
-    let place = site.place(sdk, format!("{}-{}-sdk", sdk.name, release.version), released_sdk.subject)?;
-    symlink(&release.folder, place.folder.join("release"))?;
-    let steps = [("build", released_sdk.build), ("conformance", released::SDK_SCENARIOS)];
-    let surface = surface.filter(|_| release.version == LATEST.version).map(|script| ("surface", script));
-    site.run_steps(&place, steps.into_iter().chain(surface)).map(drop)
+    std::thread::scope(|scope| {
+        let other = scope.spawn(with_released_sdk);
+        with_todays_sdk().and(other.join().expect("a pairing does not panic")).map(drop)
+    })
 }
 
 /// Installs the compilers and interpreters that the SDKs need, if they are missing.

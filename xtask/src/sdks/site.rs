@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `SDK` | a copy of the SDK's files |
 //! | `CHECKOUT` | the checkout, for the Rust SDK, whose workspace builds it |
+//! | `BUILT` | its build folder |
 //! | `PROFILE` | cargo's profile: `release` for measurements, otherwise `dev` |
 //! | `MEASURED` | the length of a measurement in seconds |
 //! | `ONLY` | the runner's options that select scenarios |
@@ -27,6 +28,9 @@ use crate::sdks::languages::{GUIDES, Sdk};
 
 /// The name and the shell commands of a step.
 pub(super) type Step = (&'static str, &'static str);
+
+/// These steps get a lower priority, so that the servers of other steps answer in time.
+const WITHOUT_SERVERS: [&str; 6] = ["build", "install", "lint", "package", "surface", "tools"];
 
 /// Time limit of a step, in seconds.
 const STEP_MAX: &str = "3600";
@@ -80,7 +84,7 @@ impl Site<'_> {
             let label = format!("{:28} {name:12}", place.name);
             let log = place.folder.join(format!("{name}.log"));
             let printed = std::fs::File::create(&log)?;
-            let mut command = self.shell(place, script)?;
+            let mut command = self.shell(place, (name, script))?;
             command.env("CODEQ_ENDPOINTS", server.url()).stderr(printed.try_clone()?).stdout(printed);
             let status = command.status().context("cannot run timeout")?;
             last = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
@@ -92,16 +96,18 @@ impl Site<'_> {
     }
 
     /// Returns the command that runs the script of a step.
-    fn shell(&self, place: &Place<'_>, script: &str) -> Result<Command> {
+    fn shell(&self, place: &Place<'_>, (name, script): Step) -> Result<Command> {
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = as_its_user(Command::new("timeout"));
         command
-            .args(["--kill-after=5", STEP_MAX, "bash", "-euo", "pipefail", "-c", script])
+            .args(["--kill-after=5", STEP_MAX, "nice", "-n", if WITHOUT_SERVERS.contains(&name) { "7" } else { "0" }])
+            .args(["bash", "-euo", "pipefail", "-c", script])
             .current_dir(&place.folder)
             .env("PATH", format!("{}:{path}", self.folder.join("bin").display()))
             .env("SDKS", self.folder.join("sdks"))
             .env("SDK", self.folder.join(place.sdk.folder))
             .env("CHECKOUT", root())
+            .env("BUILT", programs::target())
             .env("PROFILE", if self.measured == 0 { "dev" } else { "release" })
             .env("MEASURED", self.measured.to_string())
             .env("ONLY", self.only.iter().map(|name| format!("--only={name}")).collect::<Vec<_>>().join(" "))

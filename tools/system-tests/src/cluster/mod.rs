@@ -407,7 +407,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node is not running.
-    pub(crate) fn process(&mut self, place: usize) -> Result<u32> {
+    pub fn process(&mut self, place: usize) -> Result<u32> {
         Ok(self.server(place)?.process.id())
     }
 

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 
 use crate::chart;
 use crate::kubernetes::operator::Operator;
-use crate::upgrade::LATEST;
+use crate::releases::LATEST;
 
 /// The Secret has the form that the manual of 0.4.0 describes: no token has a cluster role.
 const SECRET: &str = r#"

@@ -1,0 +1,71 @@
+//! Builds the program of each release once, without optimisation, and keeps it by its commit.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use harness::printed;
+pub(crate) use system_tests::upgrade::RELEASES;
+use system_tests::upgrade::Release;
+
+use crate::programs::{Folder, target};
+use crate::repository::{cargo, root};
+
+pub(crate) const LATEST: Release = RELEASES[RELEASES.len() - 1];
+
+/// The tables of the manifests that decide how dependencies are compiled.
+const SHARED: [(&str, &str); 3] = [
+    ("Cargo.toml", "[profile.dev]"),
+    ("Cargo.toml", "[profile.dev.package]"),
+    ("crates/cli/Cargo.toml", "[target.'cfg(all())'.dependencies]"),
+];
+
+/// Returns the program of a release, and builds it from git if the build folder lacks it.
+pub(crate) fn program(release: &Release) -> Result<PathBuf> {
+    let (Release { version, commit, .. }, program) = (release, release.program(None));
+    if program.exists() {
+        return Ok(program);
+    }
+    println!("building version {version} from commit {commit}");
+    let folder = Folder::new(&format!("release-{commit}"))?;
+    let status = released_cargo(release, &folder.0)?.args(["build", "--quiet", "--bin", "codeq"]).status();
+    ensure!(status.context("cannot run cargo")?.success(), "version {version} does not build");
+    let built = folder.within("debug/codeq");
+    let named = printed(Command::new(&built).arg("--version"))?;
+    ensure!(named.contains(version), "the program of version {version} reports {named}");
+    // A rename, so that an interrupted run leaves no partial program.
+    std::fs::rename(built, &program).context("cannot keep the program")?;
+    Ok(program)
+}
+
+/// Extracts a release, and returns a cargo for it that puts its programs into `folder`.
+///
+/// The latest release uses the dependencies that this tree has compiled, as far as its lock file has the same versions.
+pub(crate) fn released_cargo(release: &Release, folder: &Path) -> Result<Command> {
+    // This folder never changes, because the outputs of build scripts name it.
+    let sources = release.program(None).with_file_name("source");
+    release.extract(&sources)?;
+    let mut command = cargo();
+    command.current_dir(&sources).env("CARGO_TARGET_DIR", folder);
+    command.envs([("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_INCREMENTAL", "0")]);
+    if release.version == LATEST.version {
+        for (file, header) in SHARED {
+            let [old, new] = [sources.join(file), root().join(file)].map(std::fs::read_to_string);
+            let (old, new) = (old?, new?);
+            std::fs::write(
+                sources.join(file),
+                format!("{}\n{}\n", old.replace(table(&old, header), ""), table(&new, header)),
+            )?;
+        }
+        // Only intermediate files go there, each with a hash in its name.
+        command.env("CARGO_BUILD_BUILD_DIR", target());
+        // The wrapper is part of the hashes of the release's own crates, so they differ from this tree's.
+        command.env("RUSTC_WORKSPACE_WRAPPER", "/usr/bin/env");
+    }
+    Ok(command)
+}
+
+/// Returns a table of a manifest, from its header to the next empty line.
+fn table<'a>(manifest: &'a str, header: &str) -> &'a str {
+    manifest.find(header).and_then(|start| manifest[start..].split("\n\n").next()).unwrap_or_default()
+}
