@@ -18,7 +18,6 @@ mod full;
 mod fuzz;
 mod image;
 mod interop;
-mod judge;
 mod kubernetes;
 mod machine;
 mod nextest;
@@ -121,8 +120,6 @@ enum Command {
     Sdks(sdks::SdksArgs),
     /// Check the dashboard's sources, and test it in a browser against a real cluster.
     Dashboard(dashboard::DashboardArgs),
-    /// Check a recorded history: compare what clients saw with the log and the rules.
-    Judge(judge::JudgeArgs),
     /// Run simulated clusters, one per seed.
     Sim(sim::SimArgs),
     /// Run the same seeds in two processes and compare the results.
@@ -168,7 +165,6 @@ fn main() -> ExitCode {
         Command::Site(args) => site::run(&args),
         Command::Sdks(args) => sdks::run(&args),
         Command::Dashboard(args) => dashboard::run(&args),
-        Command::Judge(args) => judge::run(&args),
         Command::Sim(args) => sim::run(&args),
         Command::Determinism => sim::compare(),
         Command::Planted(args) => planted::run(&args),

@@ -1,4 +1,4 @@
-//! Checks that the file is a valid history with enough operations. Any problem found here is the recorder's, not the
+//! Checks that the history is valid and has enough operations. Any problem found here is the recorder's, not the
 //! server's.
 
 use crate::History;

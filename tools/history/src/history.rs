@@ -1,17 +1,15 @@
-//! A history in memory, and its file format.
+//! A history in memory.
 //!
 //! Records are encoded. Only the fields that every pass needs are stored separately, in a [`Row`]: a million operations
 //! with their log take about 150 MB. Identical entries and exports of several nodes are stored once.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, Write};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::record::{
-    Body, Call, Consistency, Digest, Entry, EntryDigest, Event, Export, Line, Logged, Name, NameText, Op, Outcome, Run,
-    Work,
+    Call, Consistency, Digest, Entry, EntryDigest, Event, Export, Line, Name, NameText, Op, Outcome, Run, Work,
 };
 
 /// A history. Add its lines one by one, then check it with [`crate::judge::judge`].
@@ -121,26 +119,6 @@ pub(crate) struct LoggedBytes<'a> {
     pub(crate) call: &'a [u8],
 }
 
-/// Why a history cannot be read.
-#[derive(Debug)]
-pub enum Unreadable {
-    /// Reading the file failed.
-    File(io::Error),
-    /// This line is invalid. Lines are counted from 1.
-    Line(u64, serde_json::Error),
-}
-
-impl std::fmt::Display for Unreadable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Unreadable::File(error) => write!(f, "cannot read the history: {error}"),
-            Unreadable::Line(line, error) => write!(f, "invalid history: line {line}: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for Unreadable {}
-
 impl StoredEntry {
     /// Returns the entry's operations, or `None` if the entry has no effect because another term's leader proposed it.
     pub(crate) fn body(&self) -> Option<StoredBody> {
@@ -149,59 +127,6 @@ impl StoredEntry {
 }
 
 impl History {
-    /// Reads a history from JSON lines.
-    ///
-    /// # Errors
-    /// Fails if the reader fails or a line is invalid.
-    pub fn read(mut lines: impl BufRead) -> Result<History, Unreadable> {
-        let mut history = History::default();
-        let mut text = String::new();
-        for number in 1.. {
-            text.clear();
-            if lines.read_line(&mut text).map_err(Unreadable::File)? == 0 {
-                break;
-            }
-            if !text.trim().is_empty() {
-                history.push(serde_json::from_str(&text).map_err(|error| Unreadable::Line(number, error))?);
-            }
-        }
-        Ok(history)
-    }
-
-    /// Writes the history as JSON lines. Identical entries and exports of several nodes are written once.
-    ///
-    /// # Errors
-    /// Fails if the writer fails.
-    pub fn write(&self, mut file: impl Write) -> io::Result<()> {
-        self.write_to(&mut file)
-    }
-
-    /// Not generic, so that the large code that decodes and prints lines is compiled once, and not in each caller.
-    fn write_to(&self, file: &mut dyn Write) -> io::Result<()> {
-        for line in self.lines() {
-            file.write_all(serde_json::to_string(&line)?.as_bytes())?;
-            file.write_all(b"\n")?;
-        }
-        Ok(())
-    }
-
-    /// Returns the lines, not necessarily in their original order.
-    pub fn lines(&self) -> impl Iterator<Item = Line> {
-        let run = self.run.iter().map(|run| Line::Run(Box::new(run.clone())));
-        let names = self.names.iter().map(|(name, text)| Line::Name(NameText { name: *name, text: text.clone() }));
-        let events = self
-            .events
-            .iter()
-            .map(|(fault, event)| if *fault { Line::Fault(event.clone()) } else { Line::Note(event.clone()) });
-        let ops = self.rows.iter().map(|row| Line::Op(Box::new(self.op(row))));
-        let work = self.work.iter().map(|work| Line::Work(*work));
-        let logs = self.logs.iter().flat_map(move |(shard, log)| {
-            log.entries.iter().map(move |(index, entry)| Line::Log(Box::new(self.entry(*shard, *index, entry))))
-        });
-        let exports = self.exports().map(|export| Line::Export(Box::new(export)));
-        run.chain(names).chain(events).chain(ops).chain(work).chain(logs).chain(exports)
-    }
-
     /// Adds a line.
     pub fn push(&mut self, line: Line) {
         match line {
@@ -317,16 +242,6 @@ impl History {
         self.run.as_ref()
     }
 
-    /// Returns the description of the run for changes. Recorders set the end of the last fault when it happens.
-    pub fn run_mut(&mut self) -> Option<&mut Run> {
-        self.run.as_mut()
-    }
-
-    /// Returns the number of operations.
-    pub fn operations(&self) -> usize {
-        self.rows.len()
-    }
-
     /// Returns the text of a name, or its number if it has none.
     pub fn text(&self, name: Name) -> String {
         self.names.get(&name).cloned().unwrap_or_else(|| format!("#{}", name.0))
@@ -371,18 +286,6 @@ impl History {
             rest = after;
             LoggedBytes { number, part, call }
         })
-    }
-
-    fn entry(&self, shard: u16, index: u64, entry: &StoredEntry) -> Entry {
-        let operation =
-            |logged: LoggedBytes<'_>| Logged { number: logged.number, part: logged.part, call: decode(logged.call) };
-        let body = entry.body.map(|body| Body {
-            proposed_in: body.proposed_in,
-            lease: body.lease,
-            schedule: body.schedule,
-            operations: self.logged(&body).map(operation).collect(),
-        });
-        Entry { node: entry.node, shard, index, term: entry.term, digest: entry.digest, body }
     }
 
     /// Returns the final state of every node.

@@ -24,6 +24,6 @@ mod report;
 mod session;
 
 pub use finding::Summary;
-pub use history::{History, Unreadable};
+pub use history::History;
 pub use judge::{Verdict, judge};
 pub use report::{RECORDS_MAX, Report};

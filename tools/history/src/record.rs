@@ -1,18 +1,15 @@
-//! The lines of a history. In a file, each line is a JSON object with one member, whose name is the kind of the line:
-//! `{"op":{…}}`.
+//! The lines of a history.
 //!
 //! The recorder assigns numbers to names: tenants, queues, workers and idempotency keys. A `name` line gives the text
 //! of a name for reports. Payloads, results and texts are digests ([`Digest::of`]). Times on the test clock are in
 //! microseconds. Durations and timestamps are in milliseconds, as in the log.
 //!
-//! Write `op` lines before the `log` lines with the same operations; otherwise the reader needs more memory. All other
-//! lines may be in any order. Write an `op` line when the operation ends, or at the end of the run if it never does.
+//! Lines may be in any order.
 
 use serde::{Deserialize, Serialize};
 
 /// A line of a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Line {
     /// The description of the run; one per history.
     Run(Box<Run>),
@@ -48,7 +45,6 @@ pub struct Run {
     /// Maximum number of due tasks that one entry processes before its operations.
     pub due_per_entry: u32,
     /// The limits of batches.
-    #[serde(default)]
     pub batch_limits: BatchLimits,
     /// The policy until the first `Configure` in a shard's log.
     pub policy: Policy,
@@ -140,7 +136,6 @@ pub struct Op {
     /// Number of the operation, unique in the history and not 0.
     pub number: u64,
     /// Number of the part.
-    #[serde(default)]
     pub part: u16,
     /// The client that sent the operation.
     pub client: u32,
@@ -162,7 +157,6 @@ pub struct Op {
 
 /// A requested operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Call {
     /// Create a task.
     Create(Create),
@@ -175,7 +169,6 @@ pub enum Call {
         /// New length from now, in ms. Absent: the default.
         length: Option<u64>,
         /// The progress of the attempt, if the worker reports it.
-        #[serde(default)]
         progress: Option<u8>,
     },
     /// Save a value for later attempts.
@@ -199,7 +192,6 @@ pub enum Call {
         /// The lease.
         lease: Lease,
         /// Delay until the task is ready, in ms.
-        #[serde(default)]
         delay: u64,
     },
     /// Report a failed attempt.
@@ -209,7 +201,6 @@ pub enum Call {
         /// Delay until the next attempt, in ms. Absent: the policy's backoff.
         delay: Option<u64>,
         /// The maximum of the backoff does not limit the delay.
-        #[serde(default)]
         is_exact: bool,
         /// The reason.
         reason: Digest,
@@ -268,7 +259,6 @@ pub enum Call {
         command: Name,
     },
     /// Set or remove the policy of a queue.
-    #[serde(rename = "rule")]
     SetPolicy {
         /// The tenant.
         tenant: Name,
@@ -280,7 +270,6 @@ pub enum Call {
         version: Option<u64>,
     },
     /// Replace the limits of all queues of a tenant together.
-    #[serde(rename = "limit")]
     LimitTenant {
         /// The tenant.
         tenant: Name,
@@ -288,7 +277,6 @@ pub enum Call {
         rules: Box<QueuePolicy>,
     },
     /// Replace the quota of a tenant.
-    #[serde(rename = "quota")]
     SetQuota {
         /// The tenant. `None`: the default for all tenants.
         tenant: Option<Name>,
@@ -298,7 +286,6 @@ pub enum Call {
         bytes: Option<u64>,
     },
     /// Delete an empty queue.
-    #[serde(rename = "drop")]
     DeleteQueue {
         /// The tenant.
         tenant: Name,
@@ -306,10 +293,8 @@ pub enum Call {
         command: Name,
     },
     /// Start a bulk operation.
-    #[serde(rename = "begin")]
     BulkStart(Box<BulkStart>),
     /// Stop, resume or delete a bulk operation.
-    #[serde(rename = "turn")]
     BulkSetState {
         /// The tenant.
         tenant: Name,
@@ -319,7 +304,6 @@ pub enum Call {
         to: BulkState,
     },
     /// The next step of a bulk operation. Only the server requests it, so there is no `op` line.
-    #[serde(rename = "step")]
     BulkStep(Box<BulkStep>),
     /// Delete a task. Only steps of bulk operations contain it.
     Delete(Delete),
@@ -349,7 +333,6 @@ pub enum Call {
         /// The operations.
         items: Vec<Call>,
         /// Their sizes in bytes, with which tasks count while they wait for room.
-        #[serde(default)]
         sizes: Vec<u64>,
     },
     /// Forget sent operations that a shard has received. Only the server requests it, so there is no `op` line.
@@ -422,7 +405,6 @@ pub enum Call {
 
 /// An operation on a schedule, which creates tasks at the multiples of an interval.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum ScheduleCall {
     /// Create or replace a schedule.
     Set(SetSchedule),
@@ -508,7 +490,6 @@ pub struct Timetable {
 
 /// An operation on a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum BatchCall {
     /// Add tasks.
     Add(AddTasks),
@@ -620,7 +601,6 @@ pub struct BatchLimits {
 
 /// One of the [`BatchLimits`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
 pub enum BatchLimit {
     /// Tasks of a batch.
     Tasks,
@@ -648,7 +628,6 @@ pub struct AddTasks {
     /// Whether the request creates the batch.
     pub is_new: bool,
     /// An entry at which no closed batch had this id.
-    #[serde(default)]
     pub absent_at: u64,
     /// Identifies the request.
     pub key: u64,
@@ -659,10 +638,8 @@ pub struct AddTasks {
     /// The tasks, and after them the callback tasks.
     pub tasks: Vec<NewPart>,
     /// The batch and the number of the running task that sends the request.
-    #[serde(default)]
     pub parent: Option<(u64, u32)>,
     /// With `parent`, identifies each child on its own.
-    #[serde(default)]
     pub recognition: Option<Recognition>,
 }
 
@@ -696,7 +673,6 @@ pub struct Identity {
 
 /// What happens to a task if one on which it depends does not complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum IfFailed {
     /// It waits.
     Wait,
@@ -714,14 +690,12 @@ pub struct NewPart {
     /// The names of the tasks that must complete first.
     pub depends_on: Vec<(Name, IfFailed)>,
     /// It also depends on all tasks that do not wait for all.
-    #[serde(default)]
     pub after_all: Option<IfFailed>,
     /// It is a callback task: 0 when the batch has ended, 1 when all tasks have completed, 2 when a task has died.
     pub when: Option<u8>,
     /// The shard of its queue.
     pub shard: u16,
     /// The size with which it counts while it waits.
-    #[serde(default)]
     pub bytes: u64,
     /// The task.
     pub task: Create,
@@ -739,13 +713,10 @@ pub struct Report {
     /// The state in which it ended. Absent: it is live.
     pub state: Option<State>,
     /// The run of the task. For a child batch, the number of requests that have extended it.
-    #[serde(default)]
     pub run: u32,
     /// The revision of the task.
-    #[serde(default)]
     pub revision: u32,
     /// The tenant of a redriven task that was created under the rules of version 0.5.
-    #[serde(default)]
     pub tenant: Option<Name>,
 }
 
@@ -802,17 +773,14 @@ pub struct Create {
     /// The time at which the task becomes ready.
     pub schedule: ReadyAt,
     /// Digest of the webhook's URL.
-    #[serde(default)]
     pub webhook: Digest,
     /// Maximum number of attempts. Absent: the policy's.
     pub max_attempts: Option<u32>,
     /// The idempotency key.
     pub key: Option<Name>,
     /// The key of a producer session, in place of an idempotency key.
-    #[serde(default)]
     pub session: Option<SessionKey>,
     /// Rare properties.
-    #[serde(default)]
     pub options: Options,
 }
 
@@ -846,7 +814,6 @@ pub struct SessionKey {
     /// The session.
     pub session: Name,
     /// The upper and the lower half of its id, which selects the shards in a spread queue.
-    #[serde(default)]
     pub id: [u64; 2],
     /// The number of the creation.
     pub sequence: u64,
@@ -856,12 +823,10 @@ pub struct SessionKey {
 
 /// The rare properties of a task, as far as the model knows them. Durations are in ms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Options(pub Option<Box<OptionValues>>);
 
 /// The values of [`Options`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
 pub struct OptionValues {
     /// How the delay between attempts grows.
     pub backoff: Option<Backoff>,
@@ -870,7 +835,6 @@ pub struct OptionValues {
     /// Maximum delay after a failed attempt.
     pub backoff_max: Option<u64>,
     /// An inherited maximum is raised to the base.
-    #[serde(default)]
     pub keeps_base: bool,
     /// From this time on the schedule clock, no worker gets the task.
     pub expires_at: Option<u64>,
@@ -904,7 +868,6 @@ pub struct OptionValues {
 
 /// What happens if a task with the same idempotency key has not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum IdempotencyMode {
     /// It is returned.
     First,
@@ -926,7 +889,6 @@ impl Options {
 
 /// The time at which a task becomes ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum ReadyAt {
     /// Immediately.
     Now,
@@ -944,7 +906,6 @@ pub struct Claim {
     /// The worker.
     pub worker: Name,
     /// The instance of the worker.
-    #[serde(default)]
     pub instance: Option<Name>,
     /// The queues. Empty: all queues of the tenant.
     pub commands: Vec<Name>,
@@ -958,7 +919,6 @@ pub struct Claim {
 
 /// The order in which a claim serves several queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Order {
     /// In the order of the request.
     Request,
@@ -981,7 +941,6 @@ pub struct Lease {
 
 /// The proof that a caller holds a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Credential {
     /// The lease token.
     Token(Token),
@@ -1010,10 +969,8 @@ pub struct Redrive {
     /// Digest of the payload after the redrive: the old one or a new one.
     pub payload: Digest,
     /// The record has no saved values.
-    #[serde(default)]
     pub clears_saved: bool,
     /// The rules of version 0.5 apply: the task takes its unique key again, and its place in its ordering key.
-    #[serde(default)]
     pub readmits: bool,
 }
 
@@ -1035,7 +992,6 @@ pub struct Edit {
     /// Digest of the new webhook's URL.
     pub webhook: Option<Digest>,
     /// Whether the task loses its saved values.
-    #[serde(default)]
     pub clears_saved: bool,
 }
 
@@ -1054,13 +1010,11 @@ pub struct Amend {
     /// The maximum number of attempts in the new record.
     pub max_attempts: u32,
     /// The record has no saved values.
-    #[serde(default)]
     pub clears_saved: bool,
 }
 
 /// The action of a bulk operation on each task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum BulkAction {
     /// Redrive ended tasks, and give delayed ones a new time.
     Redrive {
@@ -1071,10 +1025,8 @@ pub enum BulkAction {
         /// The new priority, if it changes.
         priority: Option<u8>,
         /// Whether the tasks lose their saved values.
-        #[serde(default)]
         clears_saved: bool,
         /// As in [`Redrive::readmits`]. The operation then waits for room.
-        #[serde(default)]
         readmits: bool,
     },
     /// Delete dead tasks.
@@ -1098,7 +1050,6 @@ pub struct BulkStart {
     /// Id of the operation, unique in the history.
     pub operation: u64,
     /// The action.
-    #[serde(rename = "does")]
     pub action: BulkAction,
     /// Only tasks of these queues. Empty: all queues of the tenant.
     pub commands: Vec<Name>,
@@ -1128,7 +1079,6 @@ pub struct BulkStep {
     /// Actions on individual tasks: [`Call::Redrive`], [`Call::Edit`], [`Call::Delete`] or [`Call::Cancel`].
     pub items: Vec<Call>,
     /// For each task whose batch does not allow its redrive, the number of `items` before it.
-    #[serde(default)]
     pub barred: Vec<usize>,
     /// Number of tasks that the step only counts.
     pub counted: u64,
@@ -1151,7 +1101,6 @@ pub struct Delete {
 
 /// An operation on the callbacks of ended tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum CallbackCall {
     /// From now on, tasks with a webhook have a callback when they end.
     Begin,
@@ -1206,7 +1155,6 @@ pub struct Due {
 
 /// The state of a bulk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum BulkState {
     /// The operation is running.
     Running,
@@ -1224,7 +1172,6 @@ pub struct Progress {
     /// The bulk operation.
     pub operation: u64,
     /// Its state.
-    #[serde(rename = "stands")]
     pub state: BulkState,
     /// Number of steps so far.
     pub steps: u64,
@@ -1242,7 +1189,6 @@ pub struct Progress {
 
 /// The consistency of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Consistency {
     /// The read reflects every operation that was acknowledged before it.
     Linearizable,
@@ -1254,7 +1200,6 @@ pub enum Consistency {
 
 /// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Outcome {
     /// The server answered. For a logged operation, the position is that of its entry.
     Answered {
@@ -1274,7 +1219,6 @@ pub enum Outcome {
 
 /// Why the server rejected an operation before the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Refusal {
     /// There is no leader.
     NoLeader,
@@ -1290,7 +1234,6 @@ pub enum Refusal {
 
 /// An answer, without times that are only estimates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Answer {
     /// The task was created.
     Created {
@@ -1349,7 +1292,6 @@ pub enum Answer {
     /// This child batch must wake first, because it may be the one in the request.
     ChildDormant(u64),
     /// The policy of the queue is in force.
-    #[serde(rename = "ruled")]
     PolicySet {
         /// Its version.
         version: u64,
@@ -1383,7 +1325,6 @@ pub struct Grant {
 
 /// Why a logged operation was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Rejection {
     /// The tenant has no live task with this id.
     NotLive,
@@ -1467,7 +1408,6 @@ pub enum Rejection {
 
 /// The state of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum State {
     /// Waiting for its due time.
     Delayed,
@@ -1507,22 +1447,18 @@ pub struct View {
     /// Maximum number of attempts.
     pub max_attempts: u32,
     /// Why the task ended or its last attempt failed.
-    #[serde(default)]
     pub error: Digest,
     /// Index of the entry that ended the task.
     pub ended_at: Option<u64>,
     /// Digest of the result.
     pub result: Option<Digest>,
     /// Digest of the webhook's URL.
-    #[serde(default)]
     pub webhook: Digest,
     /// The idempotency key.
     pub key: Option<Name>,
     /// Whether its worker is asked to stop.
-    #[serde(default)]
     pub cancel_requested: bool,
     /// Rare properties.
-    #[serde(default)]
     pub options: Options,
 }
 
@@ -1542,7 +1478,6 @@ pub struct Stats {
     /// Number of retained dead tasks.
     pub dead: u64,
     /// The reason of the pause, if the queue is paused.
-    #[serde(default)]
     pub pause: Option<Digest>,
     /// Totals since the queue was created.
     pub totals: Totals,
@@ -1597,7 +1532,6 @@ pub struct Policy {
 /// The policy of one queue, as far as the model knows it. Absent fields leave the general policy in force. Durations
 /// are in ms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
 pub struct QueuePolicy {
     /// The number of shards over which the queue is spread. 0: it must not be spread.
     pub spread: Option<u16>,
@@ -1612,7 +1546,6 @@ pub struct QueuePolicy {
     /// Maximum delay after a failed attempt.
     pub backoff_max: Option<u64>,
     /// An inherited maximum is raised to the base.
-    #[serde(default)]
     pub keeps_base: bool,
     /// Default length of a lease.
     pub lease_default: Option<u64>,
@@ -1640,7 +1573,6 @@ pub struct QueuePolicy {
 
 /// How the delay between attempts grows. `n` is the number of the attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub enum Backoff {
     /// min(base, max).
     Fixed,
@@ -1722,10 +1654,8 @@ pub struct Logged {
     /// Number of the `op` line that requested the operation, if the log has it in a payload, reason or error. Otherwise
     /// 0, and the operation is matched by its parameters. This also applies to creations with a key, because a repeated
     /// creation has the same payload.
-    #[serde(default)]
     pub number: u64,
     /// The part of that operation.
-    #[serde(default)]
     pub part: u16,
     /// The operation.
     pub call: Call,
@@ -1745,10 +1675,8 @@ pub struct Export {
     /// Every queue that has had a task.
     pub queues: Vec<Stats>,
     /// Bulk operations in the order in which they began.
-    #[serde(default)]
     pub operations: Vec<Progress>,
     /// Callbacks in the order of their tasks.
-    #[serde(default)]
     pub callbacks: Vec<Due>,
 }
 

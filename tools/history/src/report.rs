@@ -6,7 +6,7 @@ use crate::History;
 use crate::finding::Finding;
 use crate::history::decode;
 use crate::model::Model;
-use crate::record::{Call, CallbackCall, Line, Task};
+use crate::record::{Call, CallbackCall, Task};
 
 /// A violation, with the context that is needed to understand it.
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ pub(crate) fn report(history: &History, finding: &Finding) -> Report {
 }
 
 fn line(history: &History, row: usize) -> String {
-    serde_json::to_string(&Line::Op(Box::new(history.op(&history.rows[row])))).expect("records are JSON")
+    format!("{:?}", history.op(&history.rows[row]))
 }
 
 /// Returns the operations that show the violation, then those on its task, then the nearest in time, all sorted by

@@ -88,18 +88,3 @@ fn what_is_no_history_is_not_judged() {
         assert!(matches!(judged(&lines), Verdict::Inconclusive(_)), "{what}");
     }
 }
-
-/// Goal: a history yields the same verdict after it was written to a file and read back.
-#[test]
-fn a_history_reads_back() {
-    let mut history = History::default();
-    lines(2, 1_500).into_iter().for_each(|line| history.push(line));
-    let mut file = Vec::new();
-    history.write(&mut file).expect("memory takes everything");
-    let again = History::read(&file[..]).expect("it was just written");
-    assert!(history.lines().eq(again.lines()));
-    let (Verdict::Green(before), Verdict::Green(after)) = (judge(&history), judge(&again)) else {
-        panic!("a valid history must be green");
-    };
-    assert_eq!(before, after);
-}

@@ -33,7 +33,7 @@ fn is_saved(status: &ShardStatus) -> bool {
 
 impl World {
     /// Returns the history of the run.
-    pub fn history(&mut self, reproduce: String) -> History {
+    fn history(&mut self, reproduce: String) -> History {
         let mut lines = vec![Line::Run(Box::new(Run {
             reproduce,
             shards: self.options.shards as u16,

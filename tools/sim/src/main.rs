@@ -44,9 +44,6 @@ struct Arguments {
     /// Fail if the runs do not reach all marks
     #[arg(long)]
     covered: bool,
-    /// Print the history of each run that does not fail before the judgement, for `cargo xtask judge`
-    #[arg(long)]
-    history: bool,
     /// Number of threads; 0: one for each processor
     #[arg(long, default_value_t = 0)]
     threads: usize,
@@ -198,12 +195,7 @@ fn run_seed(seed: u64, arguments: &Arguments, totals: &Mutex<Totals>) {
         print(&format!("seed {seed}:{options}"));
     }
     let mut world = run(seed, &options, arguments.trace.then_some(print));
-    let mut report = None;
-    if arguments.history && world.violation.is_none() {
-        let _ = world.history(command(seed, arguments)).write(std::io::stdout().lock());
-    } else {
-        report = finish(&mut world, command(seed, arguments));
-    }
+    let report = finish(&mut world, command(seed, arguments));
     let (time, answered) = world.progress();
     let mut totals = lock(totals);
     totals.seeds += 1;

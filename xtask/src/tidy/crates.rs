@@ -102,12 +102,11 @@ const HOMES: &[Home] = &[
             "queue",
             "service",
             "harness",
-            "history",
             "system-tests",
             "hello-cluster",
             "xtask",
         ],
-        because: "only public interfaces, histories and the rare properties of tasks use JSON",
+        because: "only public interfaces and the rare properties of tasks use JSON",
     },
     Home {
         of: &["http", "http-body", "http-body-util", "hyper", "hyper-util", "axum", "tonic", "h2"],
