@@ -18,14 +18,15 @@ use base::machine::StateMachine;
 use base::rows::Changes;
 use base::rowstore::StoreLook;
 use base::{Millis, ScheduleTime, ShardId};
-use history::model::Model;
-use history::record::{Answer, BatchState, Call, Due, Progress, Run, Slots, Stats};
+use history::model::{BatchStatus, Model, Slots};
+use history::modelled::Modelled;
+use history::record::{self, Due, Encoded, Run};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use queue::batches::record::Found;
 use queue::batches::{
-    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, Counts, DependsOn, IfFailed, NewPart, Parent,
-    PartView, Report, When, batch_text, new_id,
+    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, DependsOn, IfFailed, NewPart, Parent, PartView,
+    Report, When, batch_text, new_id,
 };
 use queue::bulk::steps::{Page, Plan};
 use queue::bulk::{BulkId, BulkKind, BulkState};
@@ -40,13 +41,12 @@ use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Outcome, Query, State, TaskView};
 use queue::policy::{LeaseBounds, Retention};
 use queue::queue_policy::{OwnBackoff, OwnLease, QueueLimits, QueuePolicy, Quota, Rate, TenantLimits};
-use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SchedulesOf, SetOwned, SetSchedule, Timetable};
+use queue::schedules::{Every, Missed, Next, ScheduleName, ScheduleOp, SchedulesOf, SetOwned, SetSchedule, Timetable};
 use queue::search::Filter;
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
 use queue::{
     Backoff, BackoffPolicy, LeaseToken, Op, Payload, Policy, QueueMachine, TaskId, TaskKey, codec, idempotency,
 };
-use sim::record::{self, Names, Translate};
 use sim::reruns;
 
 use crate::support::{INFO, Shard};
@@ -466,8 +466,8 @@ fn may_happen(what: HistoryKind, from: State, to: State) -> bool {
 /// The state machine, the model, and what the steps refer to.
 struct World {
     shard: Shard,
-    model: Model,
-    names: Names,
+    model: Model<'static>,
+    plans: BTreeMap<BulkId, Plan>,
     created: Vec<TaskId>,
     /// All granted tokens with their tasks, the latest one last.
     tokens: Vec<(TaskId, LeaseToken)>,
@@ -480,7 +480,7 @@ struct World {
     looked_at: u64,
     steps: u64,
     /// A save in progress: rows per step, the model at the freeze, and the collected rows.
-    save: Option<(usize, Model, Changes)>,
+    save: Option<(usize, Model<'static>, Changes)>,
     /// Further operations can join the last entry.
     open: bool,
     /// The steps use the operations of version 0.5.
@@ -493,25 +493,23 @@ impl World {
         // Each payload has one byte. Most payloads are only in the checkpoint once it has them.
         shard.machine.limit_payload_memory(3);
         shard.machine.limit_batches(BATCH_LIMITS);
-        let (settings, mut names) = (policy(BackoffPolicy::Fixed, 30_000), Names::default());
+        let settings = policy(BackoffPolicy::Fixed, 30_000);
         let run = Run {
             reproduce: String::new(),
             shards: 1,
             incarnation: INFO.incarnation.0,
             drift_ppm: 0,
             due_per_entry: base::limits::DUE_PER_ENTRY as u32,
-            batch_limits: BATCH_LIMITS.translate(&mut names),
-            policy: settings.translate(&mut names),
+            batch_limits: BATCH_LIMITS,
+            policy: settings,
+            plans: BTreeMap::new(),
             operations_min: 0,
             healed: None,
         };
-        let mut model = Model::new(0, &run);
-        PAYLOADS.iter().for_each(|payload| model.learn_payload(payload.as_bytes()));
-        TENANTS.into_iter().for_each(|tenant| model.learn_tenant(names.of(tenant), tenant.into()));
         let mut world = World {
             shard,
-            model,
-            names,
+            model: Model::new(INFO.shard, &run),
+            plans: BTreeMap::new(),
             created: Vec::new(),
             tokens: Vec::new(),
             many: Vec::new(),
@@ -579,22 +577,22 @@ impl World {
         if !(joined && self.open) {
             self.begin();
         }
-        let call = record::call(&mut self.names, 0, op);
         let mut outcome = self.shard.apply_here(op);
-        let mut expected = self.model.apply(&call);
+        // The model borrows from its operations. They are small, so the test never frees them.
+        let mut expected = self.model.apply(&record::decode(Encoded::of(op).0.leak()));
         match (&outcome, &mut expected) {
             (Outcome::Created(created), _) => {
                 prop_assert!(self.created.last().is_none_or(|last| last.key < created.id.key), "keys rise");
                 self.created.push(created.id);
             }
-            (Outcome::Claimed(grants), Answer::Claimed(expected)) => {
+            (Outcome::Claimed(grants), Outcome::Claimed(expected)) => {
                 // The secret part of a token is random.
                 for (grant, expected) in grants.iter().zip(expected.iter_mut()) {
                     let known = self.tokens.iter().any(|(_, token)| *token == grant.token);
                     prop_assert!(!known, "a token names one grant for ever");
                     self.tokens.push((grant.task.id, grant.token));
-                    expected.token.suffix = grant.token.translate(&mut self.names).suffix;
-                    self.model.learn(grant.task.id.translate(&mut self.names), &expected.token);
+                    expected.token.suffix = grant.token.suffix;
+                    self.model.learn(grant.task.id, &expected.token);
                 }
             }
             _ => {}
@@ -604,8 +602,8 @@ impl World {
             Outcome::Redriven(view) | Outcome::Edited(view) => self.fetch(view),
             _ => {}
         }
-        prop_assert_eq!(outcome.translate(&mut self.names), expected, "{:?}", call);
-        prop_assert_eq!(self.model.wrong(), None, "{:?}", call);
+        prop_assert_eq!(outcome.modelled(), expected, "{:?}", op);
+        prop_assert_eq!(self.model.wrong(), None, "{:?}", op);
         Ok(())
     }
 
@@ -832,7 +830,8 @@ impl World {
                 id[0] = self.many.len() as u8;
                 id[1] = (self.many.len() >> 8) as u8;
                 self.many.push((tenant, id));
-                self.names.plans.insert(id, plan.clone());
+                self.model.learn_plan(id, plan.clone());
+                self.plans.insert(id, plan.clone());
                 self.apply(&Op::BulkStart(plan.begin(id, b"", takes_all, "w1")), joined)
             }
             Step::Turn { which, stop } => {
@@ -847,7 +846,7 @@ impl World {
                 let Some(operation) = all.into_iter().find(|operation| operation.id == id) else { return Ok(()) };
                 self.open = false;
                 self.shard.save(usize::MAX, |_| ());
-                let plan = self.names.plans[&id].clone();
+                let plan = self.plans[&id].clone();
                 let places = decode_places(&operation.cursor).expect("it was encoded here");
                 let mut listing = plan.listing(usize::from(*limit), places);
                 let mut look = StoreLook { store: &self.shard.store, schema: queue::schema() };
@@ -1156,25 +1155,23 @@ impl World {
     fn compare_batches(&mut self) -> Result<(), TestCaseError> {
         for (tenant, which) in (0..2u8).flat_map(|tenant| (0..3u8).map(move |which| (tenant, which))) {
             let id = batch(tenant, which);
-            let number: u64 = id.translate(&mut self.names);
             let found = self.batch(id);
             found.iter().try_for_each(|batch| self.check_inputs(batch))?;
             let found = found.map(|view| {
-                let Counts { waiting, active, completed, failed, dead, cancelled } = view.counts;
-                let counts = [waiting, active, completed, failed, dead, cancelled];
                 let (sealed, cancelled, called) = (view.is_sealed, view.is_cancelled, view.called.len() as u64);
-                BatchState { id: number, sealed, cancelled, called, counts }
+                BatchStatus { sealed, cancelled, called, counts: view.counts }
             });
-            prop_assert_eq!(found, self.model.batch(number));
+            prop_assert_eq!(found, self.model.batch(id));
         }
         let (queue::Answer::Outbox(dispatches), _) = self.shard.query(&Query::Outbox) else { return Ok(()) };
         let mut found = BTreeMap::new();
         for dispatch in &dispatches {
             let op = codec::decode(&dispatch.operation).expect("it was encoded");
-            let Call::Deliver { first, items, .. } = record::call(&mut self.names, dispatch.to.0, &op) else {
+            let Op::Outbox(OutboxOp::Deliver(Delivery { first, operations, .. })) = op else {
                 return Err(TestCaseError::fail("an outbox has deliveries"));
             };
-            found.extend((first..).zip(items).map(|(number, item)| ((dispatch.to.0, number), item)));
+            let items = operations.into_iter().map(|item| Encoded::of(&record::decode(item).modelled()));
+            found.extend((first..).zip(items).map(|(number, item)| ((dispatch.to, number), item)));
         }
         let expected: BTreeMap<_, _> = self.model.unconfirmed().map(|(place, call)| (place, call.clone())).collect();
         // A delivery has at most 500 operations.
@@ -1230,12 +1227,11 @@ impl World {
         copy.machine = QueueMachine::restore(INFO, &mut copy.store).expect("the checkpoint reads back");
         let unchanged = frozen.tasks().eq(self.model.tasks()) && frozen.clocks() == self.model.clocks();
         let created = self.created.clone();
-        let names = Names::default();
         let (tokens, many, told) = (Vec::new(), Vec::new(), BTreeMap::new());
         let mut restored = World {
             shard: copy,
             model: frozen,
-            names,
+            plans: BTreeMap::new(),
             created,
             tokens,
             many,
@@ -1247,10 +1243,8 @@ impl World {
             open: false,
             is_upgraded: self.is_upgraded,
         };
-        std::mem::swap(&mut restored.names, &mut self.names);
-        let compared = restored.compare().and_then(|()| restored.look_at_histories());
-        std::mem::swap(&mut restored.names, &mut self.names);
-        compared?;
+        restored.compare()?;
+        restored.look_at_histories()?;
         // If nothing has happened since, the machine continues from its checkpoint.
         if unchanged {
             self.shard.save(usize::MAX, |_| ());
@@ -1328,9 +1322,9 @@ impl World {
             let id = self.created[place];
             let found = self.shard.task(id).map(|mut view| {
                 self.fetch(&mut view);
-                view.translate(&mut self.names)
+                view.modelled()
             });
-            prop_assert_eq!(found, self.model.view(id.translate(&mut self.names)), "{}", id);
+            prop_assert_eq!(found, self.model.view(id.key), "{}", id);
         }
         for tenant in TENANTS {
             for command in COMMANDS {
@@ -1338,8 +1332,7 @@ impl World {
                 let (queue::Answer::Queue(found), _) = self.shard.query(&query) else {
                     return Err(TestCaseError::fail("no queue"));
                 };
-                let found: Stats = found.translate(&mut self.names);
-                prop_assert_eq!(&found, &self.model.stats(found.tenant, found.command));
+                prop_assert_eq!(found.modelled(), self.model.stats(tenant, command));
             }
         }
         let (queue::Answer::Operations(found), _) =
@@ -1347,18 +1340,26 @@ impl World {
         else {
             return Err(TestCaseError::fail("no operations"));
         };
-        let found: Vec<Progress> = found.translate(&mut self.names);
-        prop_assert_eq!(found, self.model.operations().collect::<Vec<_>>());
-        let mut found: Vec<Slots> = Vec::new();
+        prop_assert_eq!(found.modelled(), self.model.operations().collect::<Vec<_>>());
+        let mut found = Vec::new();
         for tenant in TENANTS {
             let of = SchedulesOf { tenant: tenant.into(), limit: usize::MAX, ..SchedulesOf::default() };
             if let (queue::Answer::Schedules(page), _) = self.shard.query(&Query::Schedules(of)) {
-                found.extend(page.found.iter().map(|schedule| schedule.translate(&mut self.names)));
+                found.extend(page.found);
             }
         }
-        found.sort_by_key(|slots| (slots.tenant, slots.command, slots.name));
-        prop_assert_eq!(found, self.model.schedules().collect::<Vec<_>>());
-        let due: Vec<Due> = self.callbacks().translate(&mut self.names);
+        found.sort_by_key(|schedule| schedule.key());
+        let found = found.iter().map(|schedule| Slots {
+            tenant: &schedule.tenant,
+            command: &schedule.command,
+            name: &schedule.name,
+            version: schedule.version,
+            paused: schedule.is_paused,
+            next: if let Next::At(slot) = schedule.next { Some(slot.0) } else { None },
+            ended: schedule.next == Next::Ended,
+        });
+        prop_assert_eq!(found.collect::<Vec<_>>(), self.model.schedules().collect::<Vec<_>>());
+        let due: Vec<Due> = self.callbacks().iter().map(Due::from).collect();
         prop_assert_eq!(due, self.model.callbacks().collect::<Vec<_>>());
         self.compare_batches()
     }

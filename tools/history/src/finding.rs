@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::Task;
+use queue::TaskId;
 
 /// What was checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) struct Finding {
     pub(crate) what: String,
     /// Indexes of the rows that show it.
     pub(crate) rows: Vec<usize>,
-    pub(crate) task: Option<Task>,
+    pub(crate) task: Option<TaskId>,
     /// Shard and index of the entry that shows it.
     pub(crate) at: Option<(u16, u64)>,
 }
@@ -47,7 +47,7 @@ impl Finding {
         self
     }
 
-    pub(crate) fn of(mut self, task: Task) -> Finding {
+    pub(crate) fn of(mut self, task: TaskId) -> Finding {
         self.task = Some(task);
         self
     }

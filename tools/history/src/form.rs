@@ -7,20 +7,20 @@ use crate::history::OutcomeKind;
 use crate::record::Run;
 
 pub(crate) fn check(history: &History) -> Result<&Run, Stop> {
-    let run = history.run().ok_or_else(|| Stop::Inconclusive("the history has no `run` line".into()))?;
+    let run = history.run.as_ref().ok_or_else(|| Stop::Inconclusive("the history has no `run` line".into()))?;
     let fault = |what: String| Err(Stop::Inconclusive(what));
     let answered = history.rows.iter().filter(|row| row.outcome == OutcomeKind::Answered).count();
     if answered < run.operations_min as usize {
         return fault(format!("too few operations: {answered} were answered, the minimum is {}", run.operations_min));
     }
     let mut exported = vec![false; usize::from(run.shards)];
-    for export in history.exports() {
-        match exported.get_mut(usize::from(export.at.shard)) {
+    for (nodes, export) in &history.exports {
+        match exported.get_mut(usize::from(export.at.shard.0)) {
             Some(seen) => *seen = true,
             None => {
                 return fault(format!(
                     "node {} exports shard {}, but the run has only {} shards",
-                    export.node, export.at.shard, run.shards
+                    nodes[0], export.at.shard.0, run.shards
                 ));
             }
         }

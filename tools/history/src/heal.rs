@@ -2,10 +2,13 @@
 //! by workers. The test harness checks what requires a view into the running cluster, such as the leader or the life of
 //! an expired lease.
 
+use queue::State;
+use queue::bulk::BulkState;
+
 use crate::History;
 use crate::finding::{Finding, Stop};
 use crate::history::OutcomeKind;
-use crate::record::{BulkState, Run, State};
+use crate::record::Run;
 
 pub(crate) fn check(history: &History, run: &Run) -> Result<(), Stop> {
     let Some(healed) = run.healed else { return Ok(()) };
@@ -17,20 +20,19 @@ pub(crate) fn check(history: &History, run: &Run) -> Result<(), Stop> {
         );
         return Err(Finding::new("L2", what).by(place).into());
     }
-    for export in history.exports() {
+    for (nodes, export) in &history.exports {
         if let Some(under_way) = export.operations.iter().find(|progress| progress.state == BulkState::Running) {
-            let what =
-                format!("node {} still has a running bulk operation after the drain: {under_way:?}", export.node);
-            return Err(Finding::new("L4", what).at(export.at.shard, export.at.index).into());
+            let what = format!("node {} still has a running bulk operation after the drain: {under_way:?}", nodes[0]);
+            return Err(Finding::new("L4", what).at(export.at.shard.0, export.at.index.0).into());
         }
         if let Some(due) = export.callbacks.iter().find(|due| due.tries.is_some()) {
-            let what = format!("node {} still has an undelivered callback after the drain: {due:?}", export.node);
-            return Err(Finding::new("L4", what).of(due.task).at(export.at.shard, export.at.index).into());
+            let what = format!("node {} still has an undelivered callback after the drain: {due:?}", nodes[0]);
+            return Err(Finding::new("L4", what).of(due.task).at(export.at.shard.0, export.at.index.0).into());
         }
         let live = |state: State| matches!(state, State::Delayed | State::Ready | State::Leased);
         if let Some(view) = export.tasks.iter().find(|view| live(view.state)) {
-            let what = format!("node {} still has a task in state {:?} after the drain", export.node, view.state);
-            return Err(Finding::new("L4", what).of(view.task).at(export.at.shard, export.at.index).into());
+            let what = format!("node {} still has a task in state {:?} after the drain", nodes[0], view.state);
+            return Err(Finding::new("L4", what).of(view.id).at(export.at.shard.0, export.at.index.0).into());
         }
     }
     Ok(())

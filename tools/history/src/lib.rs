@@ -1,11 +1,11 @@
 //! Checks recorded histories: whether the clients' observations, the committed log and the final state of the nodes are
 //! consistent.
 //!
-//! This crate shares no code with the server. From `base` it uses only ids and numbers. The recorder converts its
-//! observations into the lines of [`record`]; this crate does not parse the server's formats.
+//! This crate shares the data types and the codecs of `queue`, but none of its rules. It must not call `queue` for
+//! anything that it checks, such as a backoff, a limit, a default or a transition: both would then have the same bug.
 //!
-//! Reading order: [`record`] defines the lines of a history, [`model`] is the reference model of the rules, and
-//! [`judge`] compares the two in several passes, one file each.
+//! Reading order: [`record`] defines the lines of a history, [`model`] is the reference model of the rules,
+//! [`modelled`] says what it predicts, and [`judge`] compares a history with it in several passes, one file each.
 
 pub mod record;
 
@@ -16,6 +16,7 @@ mod heal;
 mod history;
 mod judge;
 pub mod model;
+pub mod modelled;
 mod order;
 mod place;
 mod reached;

@@ -31,23 +31,35 @@ mod state;
 mod time;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use base::rng::{mix_all, scale};
+use base::{Incarnation, Index, Millis, ScheduleTime};
+use queue::idempotency::scope_digest;
+use queue::op::{Amend, Claim, ClaimOrder, Create, Credential, Edit, End, LeaseRef, ReadyAt, Redrive, RetryDelay};
+use queue::options::Progress;
+use queue::outbox::OutboxOp;
+use queue::outcome::{Depth, Grant, QueueStats};
+use queue::policy::LeaseBounds;
+use queue::{
+    Backoff, BackoffPolicy, LeaseToken, Op, Outcome, Payload, Query, Rejection, State, TaskId, TaskKey, TaskView,
+};
 
-use self::options::KeyMatch;
+pub use self::batches::BatchStatus;
+pub(crate) use self::operations::StepItems;
+use self::options::{KeyMatch, content, idempotency_key};
+pub use self::schedules::Slots;
 pub use self::state::Model;
 pub use self::state::bulk::Violation;
 use self::state::{Binding, Queue, QueueState, Slice, Stage, StoredTask};
-use crate::record::{
-    Amend, Answer, Backoff, Call, Claim, Create, Credential, Digest, Edit, Grant, KeyBinding, Lease, Name,
-    OptionValues, Options, Order, Policy, ReadyAt, Redrive, Rejection, State, Stats, Task, Token, View,
-};
+use crate::modelled::{NO_TIME, blank_task, created, last_log, modelled_options, paused};
+use crate::record::{Answer, KeyBinding};
 
 /// A lease that expired before the operations of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expired {
     /// The task.
-    pub task: Task,
+    pub task: TaskId,
     /// The delay until the next attempt in ms, or `None` if the task has ended.
     pub delay: Option<u64>,
 }
@@ -59,7 +71,7 @@ enum AfterFailure {
     Cancelled,
 }
 
-impl Model {
+impl<'a> Model<'a> {
     /// Starts an entry: advances the clocks and applies everything that is due. The clocks never go back.
     pub fn begin(&mut self, index: u64, lease: u64, schedule: u64) -> Vec<Expired> {
         self.index = index;
@@ -76,7 +88,7 @@ impl Model {
             let Some(key) = self.next_due() else { break };
             if matches!(self.tasks[&key].stage, Stage::Leased { .. }) {
                 self.numbers(key).totals.expired += 1;
-                let delay = match self.attempt_failed(key, None, Digest::of(b"LEASE_EXPIRED")) {
+                let delay = match self.attempt_failed(key, None, "LEASE_EXPIRED") {
                     AfterFailure::Retried(delay) => Some(delay),
                     AfterFailure::Dead | AfterFailure::Cancelled => None,
                 };
@@ -107,82 +119,99 @@ impl Model {
         self.next_due().is_some() || has_pause || has_expired || !self.due_openings().is_empty()
     }
 
-    /// Applies an operation of the current entry, or answers a read. Tokens in the answer have no secret part.
-    pub fn apply(&mut self, call: &Call) -> Answer {
+    /// Applies an operation of the current entry. Tokens in the outcome have no secret part.
+    pub fn apply(&mut self, op: &Op<'a>) -> Outcome {
         self.items.clear();
         self.wrong = None;
-        self.apply_one(call).inspect(|_| self.mirror_change(call)).unwrap_or_else(Answer::Rejected)
+        self.apply_one(op).inspect(|_| self.mirror_change(op)).unwrap_or_else(Outcome::Rejected)
     }
 
-    fn apply_one(&mut self, call: &Call) -> Result<Answer, Rejection> {
-        match call {
-            Call::Create(create) => self.create(create),
-            Call::Claim(claim) => Ok(Answer::Claimed(self.claim(claim).into())),
-            Call::Extend { lease, length, progress } => self.extend(lease, *length, *progress),
-            Call::Save { lease, values } => self.save(lease, values),
-            Call::Log { lease, offset, bytes } => self.log(lease, *offset, *bytes),
-            Call::Release { lease, delay } => self.release(lease, *delay),
-            Call::Nack { lease, delay, is_exact, reason } => self.nack(lease, *delay, *is_exact, *reason),
-            Call::Complete { lease, result, error } => self.finish(lease, State::Completed, Some(*result), *error),
-            Call::Fail { lease, result, error } => self.finish(lease, State::Failed, *result, *error),
-            Call::Cancel { tenant, task, reason, force } => self.cancel(*tenant, *task, *reason, *force),
-            Call::Redrive(redrive) => self.redrive(redrive),
-            Call::Edit(edit) => self.edit(edit),
-            Call::Amend(amend) => self.amend(amend),
-            Call::Pause { tenant, command, length, reason } => Ok(self.pause((*tenant, *command), *length, *reason)),
-            Call::Resume { tenant, command } => {
-                self.end_pause((*tenant, *command));
-                Ok(Answer::Done)
+    fn apply_one(&mut self, op: &Op<'a>) -> Result<Outcome, Rejection> {
+        match op {
+            Op::Create(create) => self.create(create),
+            Op::Claim(claim) => Ok(Outcome::Claimed(self.claim(claim))),
+            Op::Extend { lease, length } => self.extend(lease, *length, None),
+            Op::Progress { lease, length, percent, .. } => self.extend(lease, *length, Some(*percent)),
+            Op::Save { lease, values } => self.save(lease, values),
+            Op::Log { lease, offset, text } => self.log(lease, *offset, text.len() as u64),
+            Op::EndAttempt { lease, end } => match *end {
+                End::Release { delay } => self.release(lease, delay.0),
+                End::Retry { delay, failure } => self.nack(lease, delay, failure.message),
+                End::Complete { result, remark, .. } => self.finish(lease, State::Completed, Some(result), remark),
+                End::Fail { result, failure, .. } => self.finish(lease, State::Failed, result, failure.message),
+            },
+            Op::Cancel { tenant, task, reason, force } => self.cancel(tenant, *task, reason, *force),
+            Op::Redrive(redrive) | Op::Readmit(redrive) => self.redrive(redrive, matches!(op, Op::Readmit(_))),
+            Op::Edit(edit) | Op::Rewrite(edit) => self.edit(edit, matches!(op, Op::Rewrite(_))),
+            Op::Amend(amend) => self.amend(amend),
+            Op::Pause { tenant, command, length, reason, .. } => Ok(self.pause((tenant, command), *length, reason)),
+            Op::Resume { tenant, command } => {
+                self.end_pause((tenant, command));
+                Ok(Outcome::Done)
             }
-            Call::SetPolicy { tenant, command, rules, version } => {
-                self.rule((*tenant, *command), rules.as_deref(), *version)
+            Op::SetPolicy(set) => self.rule((set.tenant, set.command), set.policy.as_deref(), set.version),
+            Op::SpreadIfNew { tenant, command, shards } => Ok(self.spread_if_new((tenant, command), *shards)),
+            Op::Mirror(mirror) => self.adopt_mirror(mirror),
+            Op::LimitTenant { tenant, limits } => Ok(self.limit(tenant, *limits)),
+            Op::SetQuota { tenant, quota } => Ok(self.set_quota(tenant, *quota)),
+            Op::DeleteQueue { tenant, command, .. } => self.delete_queue((tenant, command)),
+            Op::Configure(policy) => {
+                self.policy = *policy;
+                Ok(Outcome::Configured)
             }
-            Call::SpreadIfNew { tenant, command, shards } => Ok(self.spread_if_new((*tenant, *command), *shards)),
-            Call::Mirror(mirror) => self.adopt_mirror(mirror),
-            Call::LimitTenant { tenant, rules } => Ok(self.limit(*tenant, rules)),
-            Call::SetQuota { tenant, tasks, bytes } => Ok(self.set_quota(*tenant, [*tasks, *bytes])),
-            Call::DeleteQueue { tenant, command } => self.delete_queue((*tenant, *command)),
-            Call::Configure(policy) => {
-                self.policy = **policy;
-                Ok(Answer::Configured)
-            }
-            Call::PostponeDeletion(by) => Ok(self.postpone_deletion(*by)),
-            Call::ResetTime => Ok(self.reset_time()),
-            Call::Conserve(begins) => {
+            Op::PostponeDeletion(by) => Ok(self.postpone_deletion(by.0)),
+            Op::ResetTime => Ok(self.reset_time()),
+            Op::Conserve(begins) => {
                 self.is_conserving = *begins;
-                Ok(Answer::Done)
+                Ok(Outcome::Done)
             }
-            Call::SetStorageQuota | Call::Declare | Call::BesideTasks => Ok(Answer::Done),
-            Call::AllowPaging => {
+            // These change no task and no schedule. A quota of stored bytes refuses operations only before the log.
+            Op::SetStorageQuota { .. }
+            | Op::Declare(_)
+            | Op::PutValue(_)
+            | Op::DeleteValues(_)
+            | Op::Publish { .. } => Ok(Outcome::Done),
+            Op::AllowPaging { .. } => {
                 // Source: docs/internals/entries.md, operation 60.
                 self.due_per_entry = self.due_per_entry.min(512);
-                Ok(Answer::Done)
+                Ok(Outcome::Done)
             }
-            Call::ForgetSessions { idle_since, keep } => Ok(self.forget_sessions(*idle_since, *keep)),
-            Call::Read { tenant, task, .. } => Ok(match self.view(*task).filter(|view| view.tenant == *tenant) {
-                Some(view) => Answer::Found(Box::new(view)),
-                None => Answer::Missing,
-            }),
-            Call::Stats { tenant, command, .. } => Ok(Answer::Stats(Box::new(self.stats(*tenant, *command)))),
-            Call::BulkStart(begin) => self.begin_operation(begin),
-            Call::BulkSetState { tenant, operation, to } => self.turn(*tenant, *operation, *to),
-            Call::BulkStep(step) => self.step(step),
-            Call::Delete(delete) => self.delete(delete),
-            Call::Discard { task, finished_at, key, .. } => self.discard(*task, *finished_at, *key),
-            Call::Callback(callback) => self.callback(callback),
-            Call::Schedule(call) => self.schedule_call(call),
-            Call::Batch(call) => self.batch_call(call),
-            Call::Deliver { from, first, items, sizes } => self.deliver(*from, *first, items, sizes),
-            Call::Confirm { by, last } => Ok(self.exchange.confirm(*by, *last)),
-            Call::Operations { tenant, .. } => Ok(Answer::Operations(self.operations_of(*tenant))),
+            Op::ForgetSessions { idle_since, keep } => Ok(self.forget_sessions(idle_since.0, *keep)),
+            Op::BulkStart(begin) => self.begin_operation(begin),
+            Op::BulkSetState { tenant, id, to, .. } => self.turn(tenant, *id, *to),
+            Op::BulkStep(step) => self.step(step),
+            Op::Delete(delete) => self.delete(delete),
+            Op::Discard(discard) => self.discard(discard),
+            Op::Callback(callback) => self.callback(callback),
+            Op::Schedule(op) => self.apply_schedule_op(op),
+            Op::Batch(op) => self.apply_batch_op(op),
+            Op::SetOwned(owned) => Ok(self.set_owned(owned)),
+            Op::Outbox(OutboxOp::Deliver(delivery)) => self.deliver(delivery),
+            Op::Outbox(OutboxOp::Confirm { by, last }) => Ok(self.exchange.confirm(*by, *last)),
+            Op::Subscription(_) => panic!("the model has no subscriptions"),
+        }
+    }
+
+    /// Answers a read.
+    pub fn read(&self, query: &Query) -> Answer {
+        match query {
+            Query::Task { tenant, id, .. } => {
+                let found = self.view(id.key).filter(|view| view.id == *id && view.tenant == *tenant);
+                found.map_or(Answer::Missing, |view| Answer::Found(Box::new(view)))
+            }
+            Query::Queue { tenant, command } => Answer::Stats(Box::new(self.stats(tenant, command))),
+            Query::Operations { tenant: Some(tenant), running: false } => {
+                Answer::Operations(self.operations().filter(|operation| operation.tenant == *tenant).collect())
+            }
+            _ => panic!("the model does not answer {query:?}"),
         }
     }
 
     /// Stores the secret part of a token from an answer.
-    pub fn learn(&mut self, task: Task, token: &Token) {
+    pub fn learn(&mut self, task: TaskId, token: &LeaseToken) {
         if let Some(StoredTask { stage: Stage::Leased { attempt, index, suffix, .. }, .. }) =
-            self.tasks.get_mut(&task.key)
-            && (*attempt, *index) == (token.attempt, token.index)
+            self.tasks.get_mut(&task.key.0)
+            && (*attempt, *index) == (token.attempt, token.index.0)
         {
             suffix.get_or_insert(token.suffix);
         }
@@ -194,15 +223,16 @@ impl Model {
     }
 
     /// Whether a claim would find a task.
-    pub fn has_work(&self, claim: &Claim) -> bool {
+    pub fn has_work(&self, claim: &Claim<'a>) -> bool {
         self.next(claim).is_some()
     }
 
     /// Whether a claim would find a task in a paused queue.
-    pub fn has_paused_work(&self, claim: &Claim) -> bool {
-        let is_asked =
-            |queue: &Queue| queue.0 == claim.tenant && (claim.commands.is_empty() || claim.commands.contains(&queue.1));
-        let has_ready = |queue: Queue| {
+    pub fn has_paused_work(&self, claim: &Claim<'a>) -> bool {
+        let is_asked = |queue: &Queue<'_>| {
+            queue.0 == claim.tenant && (claim.commands.is_empty() || claim.commands.contains(&queue.1))
+        };
+        let has_ready = |queue: Queue<'_>| {
             (0..10).any(|priority| self.ready.get(&(queue, priority)).is_some_and(|list| !list.is_empty()))
         };
         let paused = self.queues.iter().filter(|(queue, numbers)| numbers.pause.is_some() && is_asked(queue));
@@ -215,109 +245,108 @@ impl Model {
     }
 
     /// Returns the length of a lease of a queue in ms, given the requested length.
-    fn length(&self, queue: Queue, asked: Option<u64>) -> u64 {
-        let Policy { lease_default, lease_min, lease_max, .. } = self.policy_of(queue);
-        asked.unwrap_or(lease_default).clamp(lease_min, lease_max)
+    fn length(&self, queue: Queue<'a>, asked: Option<Millis>) -> u64 {
+        let LeaseBounds { default, min, max } = self.policy_of(queue).lease;
+        asked.unwrap_or(default).clamp(min, max).0
     }
 
     /// Returns every task that a client can read.
-    pub fn tasks(&self) -> impl Iterator<Item = View> {
-        self.tasks.keys().map(|key| self.view(self.task(*key)).expect("it is there"))
+    pub fn tasks(&self) -> impl Iterator<Item = TaskView> {
+        self.tasks.keys().map(|key| self.view(TaskKey(*key)).expect("it is there"))
     }
 
     /// Returns a task as a client can read it.
-    pub fn view(&self, task: Task) -> Option<View> {
-        let item = self.tasks.get(&task.key).filter(|_| task.shard == self.shard)?;
+    pub fn view(&self, task: TaskKey) -> Option<TaskView> {
+        let item = self.tasks.get(&task.0)?;
         let (state, worker, ended_at, result) = match &item.stage {
             Stage::DelayedByLease(_) | Stage::DelayedBySchedule(_) => (State::Delayed, None, None, None),
             Stage::Ready { .. } | Stage::Held | Stage::Away => (State::Ready, None, None, None),
             Stage::Leased { worker, .. } => (State::Leased, Some(*worker), None, None),
             Stage::Ended { state, at, result, .. } => (*state, None, Some(*at), *result),
         };
-        Some(View {
-            task,
-            tenant: item.tenant,
-            command: item.command,
-            payload: item.payload,
+        Some(TaskView {
+            tenant: item.tenant.into(),
+            command: item.command.into(),
+            payload: item.payload.clone(),
             priority: item.priority,
             state,
-            worker,
+            worker: worker.map(Arc::from),
             attempts: item.attempts,
             max_attempts: item.max_attempts,
-            error: item.error,
-            ended_at,
-            result,
-            webhook: item.webhook,
-            key: item.key,
+            error: item.error.into(),
+            ended_at: ended_at.map(Index),
+            result: result.map(Arc::from),
+            webhook: item.webhook.into(),
+            idempotency_key: item.key.unwrap_or_default().into(),
             cancel_requested: item.cancel.is_some(),
-            options: item.options.clone(),
+            options: item.options.clone().stored(),
+            ..blank_task(self.task(task.0))
         })
-    }
-
-    /// Returns the time on the schedule clock at which a delayed task becomes ready, if it waits for that clock.
-    pub fn run_at(&self, task: Task) -> Option<u64> {
-        match self.tasks.get(&task.key)?.stage {
-            Stage::DelayedBySchedule(time) => Some(time),
-            _ => None,
-        }
     }
 
     /// Returns the idempotency keys that have not expired.
     pub fn bound(&self) -> impl Iterator<Item = KeyBinding> {
         self.bound.iter().map(|(&((tenant, command), key), binding)| KeyBinding {
-            tenant,
-            command,
-            key,
+            scope: scope_digest(tenant, command, key),
             task: self.task(binding.task),
         })
     }
 
     /// Returns the statistics of every known queue.
-    pub fn queues(&self) -> impl Iterator<Item = Stats> {
-        self.queues.keys().map(|(tenant, command)| self.stats(*tenant, *command))
+    pub fn queues(&self) -> impl Iterator<Item = QueueStats> {
+        self.queues.keys().map(|(tenant, command)| self.stats(tenant, command))
     }
 
     /// Returns the statistics of a queue; all zeros if it is unknown.
-    pub fn stats(&self, tenant: Name, command: Name) -> Stats {
-        let queue = (tenant, command);
-        let numbers = self.queues.get(&queue).cloned().unwrap_or_default();
-        let listed = |priority: u8| self.ready.get(&(queue, priority)).map_or(0, |list| list.len() as u64);
-        let length = |priority: u8| listed(priority) + numbers.held[usize::from(priority)];
-        Stats {
-            tenant,
-            command,
-            ready: std::array::from_fn(|priority| length(priority as u8)),
-            delayed: numbers.delayed,
-            leased: numbers.leased,
-            dead: numbers.dead,
-            pause: numbers.pause.map(|(_, reason)| reason),
-            totals: numbers.totals,
+    pub fn stats(&self, tenant: &str, command: &str) -> QueueStats {
+        let queue = self.queues.get(&(tenant, command));
+        QueueStats {
+            tenant: tenant.into(),
+            command: command.into(),
+            depth: self.depth((tenant, command)),
+            pause: queue.and_then(|queue| queue.pause).map(|(_, reason)| paused(reason)),
+            totals: queue.map(|queue| queue.totals).unwrap_or_default(),
+            ..QueueStats::default()
         }
     }
 
-    fn task(&self, key: u64) -> Task {
-        Task { shard: self.shard, key }
+    fn depth(&self, queue: Queue<'a>) -> Depth {
+        let Some(&QueueState { held, delayed, leased, dead, .. }) = self.queues.get(&queue) else {
+            return Depth::default();
+        };
+        let listed = |priority: usize| self.ready.get(&(queue, priority as u8)).map_or(0, |list| list.len() as u64);
+        let ready = std::array::from_fn(|priority| listed(priority) + held[priority]);
+        Depth { ready, delayed, retrying: 0, leased, dead }
     }
 
-    fn item(&mut self, key: u64) -> &mut StoredTask {
+    pub(crate) fn task(&self, key: u64) -> TaskId {
+        TaskId::new(Incarnation(self.incarnation), self.shard, TaskKey(key))
+    }
+
+    /// Returns the task in the record that an operation carries.
+    pub(crate) fn recorded(&self, task: TaskKey, record: &[u8]) -> TaskView {
+        queue::record::decode(record, self.task(task.0)).expect("the records of a history are valid")
+    }
+
+    fn item(&mut self, key: u64) -> &mut StoredTask<'a> {
         self.tasks.get_mut(&key).expect("the task is there")
     }
 
-    fn numbers(&mut self, key: u64) -> &mut QueueState {
+    fn numbers(&mut self, key: u64) -> &mut QueueState<'a> {
         let item = &self.tasks[&key];
         self.queues.get_mut(&(item.tenant, item.command)).expect("a queue of a task is known")
     }
 
     /// Returns the key of a task of this tenant that has not ended.
-    fn live(&self, tenant: Name, task: Task) -> Option<u64> {
-        let item = self.tasks.get(&task.key).filter(|_| task.shard == self.shard)?;
-        (item.tenant == tenant && !matches!(item.stage, Stage::Ended { .. })).then_some(task.key)
+    fn live(&self, tenant: &'a str, task: TaskKey) -> Option<u64> {
+        let item = self.tasks.get(&task.0)?;
+        (item.tenant == tenant && !matches!(item.stage, Stage::Ended { .. })).then_some(task.0)
     }
 
     // Pauses.
 
-    fn pause(&mut self, queue: Queue, length: Option<u64>, reason: Digest) -> Answer {
-        let end = length.map(|length| self.lease.saturating_add(length));
+    fn pause(&mut self, queue: Queue<'a>, length: Option<Millis>, reason: &'a str) -> Outcome {
+        let end = length.map(|length| self.lease.saturating_add(length.0));
         let numbers = self.open(queue);
         let rank = numbers.rank;
         let before = numbers.pause.replace((end, reason));
@@ -326,10 +355,10 @@ impl Model {
         }
         self.pauses.extend(end.map(|end| (end, rank, queue)));
         self.follow(queue);
-        Answer::Done
+        Outcome::Done
     }
 
-    fn end_pause(&mut self, queue: Queue) {
+    fn end_pause(&mut self, queue: Queue<'a>) {
         let Some(numbers) = self.queues.get_mut(&queue) else { return };
         let Some((end, _)) = numbers.pause.take() else { return };
         let rank = numbers.rank;
@@ -431,13 +460,13 @@ impl Model {
         self.ready.get_mut(&(queue, priority)).expect("it was just made").insert(place, key);
     }
 
-    fn join_round(&mut self, queue: Queue, priority: u8) {
+    fn join_round(&mut self, queue: Queue<'a>, priority: u8) {
         let served = self.served.get(&(queue.0, priority)).copied().unwrap_or_default();
         let round = self.rounds.entry((queue, priority)).or_default();
         *round = served.max(*round);
     }
 
-    fn become_delayed(&mut self, key: u64, stage: Stage) {
+    fn become_delayed(&mut self, key: u64, stage: Stage<'a>) {
         match stage {
             Stage::DelayedByLease(time) => self.due_by_lease.insert((time, key)),
             Stage::DelayedBySchedule(time) => self.due_by_schedule.insert((time, key)),
@@ -460,14 +489,13 @@ impl Model {
     /// Lets a task wait again after an attempt.
     fn return_to_queue(&mut self, key: u64, delay: u64) {
         if self.is_conserving {
-            let item = self.item(key);
-            item.options = Options::of(OptionValues { progress: None, ..item.options.values() });
+            self.item(key).options.progress = None;
         }
         self.become_ready_after(key, delay);
     }
 
     /// Ends a task and adds it to the slice of tasks that ended in the same way at about the same time.
-    fn end(&mut self, key: u64, state: State, result: Option<Digest>, error: Digest) {
+    fn end(&mut self, key: u64, state: State, result: Option<&'a [u8]>, error: &'a str) {
         self.leave(key);
         let lease = self.lease;
         let schedule = self.schedule;
@@ -498,7 +526,7 @@ impl Model {
         let item = self.item(key);
         item.stage = Stage::Ended { state, at, result, slice };
         if state == State::Completed {
-            item.clear_saved();
+            item.options.saved.clear();
         }
         item.error = error;
         item.cancel = None;
@@ -522,7 +550,7 @@ impl Model {
 
     fn free_keys(&mut self) {
         let now = self.lease;
-        let window = self.policy.idempotency_window;
+        let window = self.policy.idempotency_window.0;
         while let Some((since, queue, key)) = self.bindings.front().copied()
             && since.saturating_add(window) <= now
         {
@@ -535,9 +563,9 @@ impl Model {
 
     fn kept(&self, kind: State) -> u64 {
         match kind {
-            State::Completed => self.policy.completed_kept,
-            State::Dead => self.policy.dead_kept,
-            _ => self.policy.failed_kept,
+            State::Completed => self.policy.retention.completed.0,
+            State::Dead => self.policy.retention.dead.0,
+            _ => self.policy.retention.failed.0,
         }
     }
 
@@ -545,8 +573,8 @@ impl Model {
     fn drop_slices(&mut self) {
         let lease = self.lease;
         let schedule = self.schedule;
-        let window = self.policy.idempotency_window;
-        let over = |model: &Model, slice: &Slice| {
+        let window = self.policy.idempotency_window.0;
+        let over = |model: &Model<'_>, slice: &Slice| {
             model.end_of(slice) <= schedule
                 && slice.last_keyed.is_none_or(|last| last.saturating_add(window) <= lease)
                 && !model.is_held(slice.number)
@@ -561,7 +589,7 @@ impl Model {
             for key in slice.members {
                 // A task that was redriven and ended again belongs to another slice.
                 let number = slice.number;
-                let here = |item: &StoredTask| matches!(item.stage, Stage::Ended { slice, .. } if slice == number);
+                let here = |item: &StoredTask<'_>| matches!(item.stage, Stage::Ended { slice, .. } if slice == number);
                 if self.tasks.get(&key).is_some_and(here) {
                     self.leave(key);
                     self.outlive(key);
@@ -573,31 +601,33 @@ impl Model {
 
     // Operations.
 
-    fn create(&mut self, create: &Create) -> Result<Answer, Rejection> {
+    fn create(&mut self, create: &Create<'a>) -> Result<Outcome, Rejection> {
         let queue = (create.tenant, create.command);
         self.open(queue);
         self.check_shard(create)?;
         if let Some(answer) = self.answer_of_session(create) {
             return answer;
         }
-        match create.key.and_then(|key| self.bound.get(&(queue, key))) {
+        let name = idempotency_key(create);
+        let mut options = modelled_options(create.options.as_deref());
+        match name.and_then(|key| self.bound.get(&(queue, key))) {
             // The task of a batch has waited for room, or needs none.
-            None if create.options.values().part.is_some() => {}
+            None if options.batch.is_some() => {}
             None => self.check_room(queue)?,
             Some(binding) => {
                 let first = self.task(binding.task);
                 match self.match_key(create, binding) {
-                    KeyMatch::Same => return Ok(Answer::Replayed(first)),
+                    KeyMatch::Same => return Ok(Outcome::Replayed(first)),
                     KeyMatch::Other => return Err(Rejection::KeyConflict { first }),
                     KeyMatch::Over => self.check_room(queue)?,
                     KeyMatch::Replaced => {
-                        self.check_growth(first.key, create.payload)?;
-                        self.end_cancelled(first.key, Digest::of(b"REPLACED"));
+                        self.check_growth(first.key.0, create.payload.len())?;
+                        self.end_cancelled(first.key.0, "REPLACED");
                     }
                 }
             }
         }
-        let tiers = self.rules(queue).map(|rules| rules.tiers.clone());
+        let tiers = self.rules(queue).map(|rules| rules.priority_tiers.clone());
         let asked = create.priority.min(9);
         let tiers: Vec<u8> = tiers.unwrap_or_default().into_iter().map(|tier| tier.min(9)).collect();
         let below = tiers.iter().copied().filter(|tier| *tier <= asked).max();
@@ -606,47 +636,48 @@ impl Model {
         let max_attempts = create.max_attempts.unwrap_or(self.policy_of(queue).max_attempts).min(most);
         let key = self.index * 65_536 + self.created;
         self.created += 1;
-        let mut options = create.options.values();
         self.add_to_session(create, key);
-        if let Some(name) = create.key {
-            let since = if options.unique.is_some() { u64::MAX } else { self.lease };
-            self.bound.insert((queue, name), Binding { task: key, create: create.clone(), since });
-            if options.unique.is_none() {
+        if let Some(name) = name {
+            let since = if options.idempotency_mode.is_some() { u64::MAX } else { self.lease };
+            self.bound.insert((queue, name), Binding { task: key, content: content(create), since });
+            if options.idempotency_mode.is_none() {
                 self.bindings.push_back((since, queue, name));
             }
         }
-        let expires_in = options.expires_in.take().map(|length| self.schedule.saturating_add(length));
-        options.expires_at = expires_in.or(options.expires_at);
-        self.expiries.extend(options.expires_at.map(|time| (time, key)));
+        let expires_in = options.expires_in.take().map(|length| self.schedule.saturating_add(length.0));
+        options.expires_at = expires_in.map(ScheduleTime).or(options.expires_at);
+        self.expiries.extend(options.expires_at.map(|time| (time.0, key)));
         let max_attempts = max_attempts.clamp(1, 1_000_000);
         self.open(queue).totals.created += 1;
         let item = StoredTask {
             tenant: create.tenant,
             command: create.command,
-            payload: create.payload,
+            payload: Payload::Resident(create.payload.into()),
             webhook: create.webhook,
-            key: create.key,
+            key: name,
             priority,
             attempts: 0,
             max_attempts,
-            error: Digest::EMPTY,
+            error: "",
             cancel: None,
             endings: 0,
-            options: Options::of(options),
+            options,
             stage: Stage::Ready { place: 0 },
         };
         self.tasks.insert(key, item);
         self.join_keys(key, true);
         match create.schedule {
             ReadyAt::Now => self.become_ready(key),
-            ReadyAt::After(delay) => self.become_ready_after(key, delay),
-            ReadyAt::At(time) if time > self.schedule => self.become_delayed(key, Stage::DelayedBySchedule(time)),
+            ReadyAt::After(delay) => self.become_ready_after(key, delay.0),
+            ReadyAt::At(ScheduleTime(time)) if time > self.schedule => {
+                self.become_delayed(key, Stage::DelayedBySchedule(time))
+            }
             ReadyAt::At(_) => self.become_ready(key),
         }
-        Ok(Answer::Created { task: self.task(key), max_attempts })
+        Ok(created(self.task(key), max_attempts))
     }
 
-    fn claim(&mut self, claim: &Claim) -> Vec<Grant> {
+    fn claim(&mut self, claim: &Claim<'a>) -> Vec<Grant> {
         let mut grants = Vec::new();
         while grants.len() < usize::from(claim.count) {
             let Some((priority, queue, key)) = self.next(claim) else { break };
@@ -655,7 +686,7 @@ impl Model {
                     break;
                 }
                 self.expired += 1;
-                self.end_cancelled(key, Digest::of(b"EXPIRED"));
+                self.end_cancelled(key, "EXPIRED");
                 continue;
             }
             if in_turn(claim) {
@@ -664,8 +695,8 @@ impl Model {
                 *served = round.max(*served);
                 self.rounds.insert((queue, priority), round + 1);
             }
-            let max_run = self.rules(queue).and_then(|rules| rules.max_run).unwrap_or(u64::MAX);
-            let most = max_run.min(self.tasks[&key].options.values().attempt_timeout.unwrap_or(u64::MAX));
+            let max_run = self.rules(queue).and_then(|rules| rules.max_run).unwrap_or(Millis(u64::MAX));
+            let most = max_run.min(self.tasks[&key].options.attempt_timeout.unwrap_or(max_run)).0;
             let length = self.length(queue, claim.lease).min(most);
             let deadline = self.lease.saturating_add(length);
             let latest = self.lease.saturating_add(most);
@@ -685,25 +716,25 @@ impl Model {
             self.count_start_of_key(key);
             self.balance(key);
             self.notice(key);
-            let task = self.view(self.task(key)).expect("it is leased");
-            grants.push(Grant { task, token: Token { attempt, index, suffix: 0 }, length });
+            let task = self.view(TaskKey(key)).expect("it is leased");
+            let token = LeaseToken { attempt, index: Index(index), suffix: [0; 16] };
+            grants.push(Grant { task, token, length: Millis(length) });
         }
         grants
     }
 
     /// Returns the next task of a claim, with its priority and its queue.
-    fn next(&self, claim: &Claim) -> Option<(u8, Queue, u64)> {
+    fn next(&self, claim: &Claim<'a>) -> Option<(u8, Queue<'a>, u64)> {
         if self.is_full_tenant(claim.tenant) {
             return None;
         }
-        let commands: Vec<Name> = if claim.commands.is_empty() {
-            let of_tenant = (claim.tenant, Name(0))..=(claim.tenant, Name(u32::MAX));
-            self.queues.range(of_tenant).map(|(queue, _)| queue.1).collect()
+        let commands: Vec<&'a str> = if claim.commands.is_empty() {
+            self.queues.iter().filter(|(queue, _)| queue.0 == claim.tenant).map(|(queue, _)| queue.1).collect()
         } else {
             claim.commands.clone()
         };
         // Compare the first task of each queue.
-        let is_open = |queue: &Queue| self.admits(*queue, claim);
+        let is_open = |queue: &Queue<'_>| self.admits(*queue, claim);
         let mut heads = commands.iter().filter_map(|command| {
             let queue = Some((claim.tenant, *command)).filter(is_open)?;
             (0..10).rev().find_map(|priority| {
@@ -713,7 +744,7 @@ impl Model {
         });
         let round = |priority, queue| if in_turn(claim) { self.rounds[&(queue, priority)] } else { 0 };
         let (priority, queue, _, key) = match claim.order {
-            Order::Request if !in_turn(claim) => heads.next(),
+            ClaimOrder::Request if !in_turn(claim) => heads.next(),
             _ => heads.min_by_key(|(priority, queue, place, _)| (9 - priority, round(*priority, *queue), *place)),
         }?;
         Some((priority, queue, key))
@@ -721,7 +752,7 @@ impl Model {
 
     /// Returns the task whose lease the caller holds: the token or worker is the current one, and the deadline has not
     /// passed.
-    fn held(&self, lease: &Lease) -> Result<u64, Rejection> {
+    fn held(&self, lease: &LeaseRef<'a>) -> Result<u64, Rejection> {
         let key = self.live(lease.tenant, lease.task).ok_or(Rejection::NotLive)?;
         let current = match &self.tasks[&key].stage {
             Stage::Leased { worker, attempt, index, suffix, deadline, .. } if self.lease < *deadline => {
@@ -729,14 +760,14 @@ impl Model {
             }
             _ => None,
         };
-        match (lease.by, current) {
+        match (lease.credential, current) {
             (Credential::Token(token), Some((_, attempt, index, suffix)))
-                if (attempt, index) == (token.attempt, token.index)
+                if (attempt, index) == (token.attempt, token.index.0)
                     && suffix.is_none_or(|suffix| suffix == token.suffix) =>
             {
                 Ok(key)
             }
-            (Credential::Token(_) | Credential::Forged, current) => {
+            (Credential::Token(_) | Credential::Unknown, current) => {
                 Err(Rejection::LeaseLost { held: current.is_some() })
             }
             (Credential::Worker(caller), Some((worker, ..))) if worker == caller => Ok(key),
@@ -745,33 +776,31 @@ impl Model {
         }
     }
 
-    fn save(&mut self, lease: &Lease, values: &[(Digest, Digest)]) -> Result<Answer, Rejection> {
+    fn save(&mut self, lease: &LeaseRef<'a>, values: &[(&str, &str)]) -> Result<Outcome, Rejection> {
         let key = self.held(lease)?;
-        let item = self.item(key);
-        let mut options = item.options.values();
-        options.saved.retain(|(name, _)| values.iter().all(|(new, _)| new != name));
-        options.saved.extend(values);
-        options.saved.sort();
-        item.options = Options::of(options);
-        Ok(Answer::Done)
+        self.item(key).options.saved.extend(values.iter().map(|&(name, value)| (name.into(), value.into())));
+        Ok(Outcome::Done)
     }
 
-    fn log(&mut self, lease: &Lease, offset: Option<u64>, bytes: u64) -> Result<Answer, Rejection> {
+    fn log(&mut self, lease: &LeaseRef<'a>, offset: Option<u64>, bytes: u64) -> Result<Outcome, Rejection> {
         let key = self.held(lease)?;
         let item = self.item(key);
         let Stage::Leased { index, .. } = item.stage else { panic!("it is held") };
-        let options = item.options.values();
-        let before = options.logged.filter(|(claim, _)| *claim == index).map_or(0, |(_, length)| length);
-        let logged = Some((index, before.max(offset.unwrap_or(before) + bytes)));
-        item.options = Options::of(OptionValues { logged, ..options });
-        Ok(Answer::Done)
+        let last = item.options.logs.as_ref().and_then(|logs| logs.kept.last());
+        let before = last.filter(|log| log.claim == index).map_or(0, |log| log.missing);
+        item.options.logs = Some(last_log(index, before.max(offset.unwrap_or(before) + bytes)).into());
+        Ok(Outcome::Done)
     }
 
-    fn extend(&mut self, lease: &Lease, length: Option<u64>, progress: Option<u8>) -> Result<Answer, Rejection> {
+    fn extend(
+        &mut self,
+        lease: &LeaseRef<'a>,
+        length: Option<Millis>,
+        progress: Option<u8>,
+    ) -> Result<Outcome, Rejection> {
         let key = self.held(lease)?;
-        if progress.is_some() {
-            let item = self.item(key);
-            item.options = Options::of(OptionValues { progress, ..item.options.values() });
+        if let Some(percent) = progress {
+            self.item(key).options.progress = Some(Progress { percent, text: "".into() });
         }
         let queue = (self.tasks[&key].tenant, self.tasks[&key].command);
         let now = self.lease;
@@ -784,34 +813,38 @@ impl Model {
         let cancel_requested = item.cancel.is_some();
         self.due_by_lease.remove(&(before, key));
         self.due_by_lease.insert((after, key));
-        Ok(Answer::Extended { remaining: after - now, cancel_requested })
+        Ok(Outcome::Extended { remaining: Millis(after - now), until: NO_TIME, cancel_requested })
     }
 
-    fn release(&mut self, lease: &Lease, delay: u64) -> Result<Answer, Rejection> {
+    fn release(&mut self, lease: &LeaseRef<'a>, delay: u64) -> Result<Outcome, Rejection> {
         let key = self.held(lease)?;
-        let expired = self.has_expired(key).then(|| Digest::of(b"EXPIRED"));
+        let expired = self.has_expired(key).then_some("EXPIRED");
         if let Some(reason) = self.tasks[&key].cancel.or(expired) {
             self.end_cancelled(key, reason);
-            return Ok(Answer::Cancelled);
+            return Ok(Outcome::Cancelled(blank_task(self.task(key)).into()));
         }
         self.leave(key);
         self.item(key).attempts -= 1;
         self.return_to_queue(key, delay);
-        Ok(Answer::Released)
+        Ok(Outcome::Released)
     }
 
-    fn nack(&mut self, lease: &Lease, delay: Option<u64>, is_exact: bool, reason: Digest) -> Result<Answer, Rejection> {
+    fn nack(&mut self, lease: &LeaseRef<'a>, delay: RetryDelay, reason: &'a str) -> Result<Outcome, Rejection> {
         let key = self.held(lease)?;
         let attempts = self.tasks[&key].attempts;
-        let delay = delay.map(|delay| if is_exact { delay } else { delay.min(self.policy_for(key).backoff_max) });
+        let delay = match delay {
+            RetryDelay::Backoff => None,
+            RetryDelay::Limited(delay) => Some(delay.min(self.backoff_of(key).max).0),
+            RetryDelay::Exact(delay) => Some(delay.0),
+        };
         Ok(match self.attempt_failed(key, delay, reason) {
-            AfterFailure::Retried(delay) => Answer::Retried { delay, attempts },
-            AfterFailure::Dead => Answer::Deadlettered { attempts },
-            AfterFailure::Cancelled => Answer::Cancelled,
+            AfterFailure::Retried(delay) => Outcome::Retried { delay: Millis(delay), attempts },
+            AfterFailure::Dead => Outcome::DeadLettered { attempts },
+            AfterFailure::Cancelled => Outcome::Cancelled(blank_task(self.task(key)).into()),
         })
     }
 
-    fn attempt_failed(&mut self, key: u64, delay: Option<u64>, error: Digest) -> AfterFailure {
+    fn attempt_failed(&mut self, key: u64, delay: Option<u64>, error: &'a str) -> AfterFailure {
         let item = &self.tasks[&key];
         let (attempts, max_attempts) = (item.attempts, item.max_attempts);
         if let Some(reason) = item.cancel {
@@ -819,11 +852,11 @@ impl Model {
             return AfterFailure::Cancelled;
         }
         if attempts >= max_attempts || self.has_expired(key) {
-            let error = if error == Digest::EMPTY { Digest::of(b"MAX_ATTEMPTS") } else { error };
+            let error = if error.is_empty() { "MAX_ATTEMPTS" } else { error };
             self.end(key, State::Dead, None, error);
             return AfterFailure::Dead;
         }
-        let most = self.policy_for(key).backoff_max;
+        let most = self.backoff_of(key).max.0;
         let delay = delay.unwrap_or_else(|| self.backoff(key, attempts).min(most));
         self.leave(key);
         self.item(key).error = error;
@@ -834,103 +867,109 @@ impl Model {
     /// Returns the backoff after delivery number `attempts`. The random part depends on the task, the attempt and the
     /// entry.
     fn backoff(&self, key: u64, attempts: u32) -> u64 {
-        let Policy { backoff, backoff_base: base, backoff_max: max, .. } = self.policy_for(key);
+        let Backoff { policy, base: Millis(base), max: Millis(max) } = self.backoff_of(key);
         let doubled = (1..attempts).try_fold(base, |delay, _| delay.checked_mul(2)).unwrap_or(max).min(max);
         let drawn = mix_all(&[self.incarnation, key, u64::from(attempts), self.index]);
-        match backoff {
-            Backoff::Fixed => base.min(max),
-            Backoff::Linear => base.saturating_mul(u64::from(attempts)).min(max),
-            Backoff::Exponential => doubled,
-            Backoff::ExpEqualJitter => doubled / 2 + scale(drawn, doubled / 2 + 1),
-            Backoff::ExpFullJitter => scale(drawn, doubled + 1),
+        match policy {
+            BackoffPolicy::Fixed => base.min(max),
+            BackoffPolicy::Linear => base.saturating_mul(u64::from(attempts)).min(max),
+            BackoffPolicy::Exponential => doubled,
+            BackoffPolicy::ExpEqualJitter => doubled / 2 + scale(drawn, doubled / 2 + 1),
+            BackoffPolicy::ExpFullJitter => scale(drawn, doubled + 1),
         }
     }
 
-    fn finish(&mut self, by: &Lease, to: State, result: Option<Digest>, error: Digest) -> Result<Answer, Rejection> {
+    fn finish(
+        &mut self,
+        by: &LeaseRef<'a>,
+        to: State,
+        result: Option<&'a [u8]>,
+        error: &'a str,
+    ) -> Result<Outcome, Rejection> {
         let key = self.held(by)?;
         let attempt = self.tasks[&key].attempts;
         self.end(key, to, result, error);
-        Ok(Answer::Finished { attempt })
+        Ok(Outcome::Finished { at: NO_TIME, attempt })
     }
 
-    fn cancel(&mut self, tenant: Name, task: Task, reason: Digest, force: bool) -> Result<Answer, Rejection> {
+    fn cancel(&mut self, tenant: &'a str, task: TaskKey, reason: &'a str, force: bool) -> Result<Outcome, Rejection> {
         let key = self.live(tenant, task).ok_or(Rejection::NotLive)?;
         let item = self.item(key);
         if matches!(item.stage, Stage::Leased { .. }) && !force {
             item.cancel.get_or_insert(reason);
-            return Ok(Answer::CancelRequested);
+            return Ok(Outcome::CancelRequested(blank_task(self.task(key)).into()));
         }
         self.end_cancelled(key, reason);
-        Ok(Answer::Cancelled)
+        Ok(Outcome::Cancelled(blank_task(self.task(key)).into()))
     }
 
-    fn end_cancelled(&mut self, key: u64, reason: Digest) {
-        let reason = if reason == Digest::EMPTY { Digest::of(b"CANCELLED") } else { reason };
+    fn end_cancelled(&mut self, key: u64, reason: &'a str) {
+        let reason = if reason.is_empty() { "CANCELLED" } else { reason };
         self.end(key, State::Cancelled, None, reason);
     }
 
-    fn redrive(&mut self, redrive: &Redrive) -> Result<Answer, Rejection> {
+    /// `readmits`: the task takes its unique key again, and its place in its ordering key.
+    fn redrive(&mut self, redrive: &Redrive<'a>, readmits: bool) -> Result<Outcome, Rejection> {
         if self.live(redrive.tenant, redrive.task).is_some() {
             return Err(Rejection::NotEnded);
         }
-        let key = redrive.task.key;
-        let here = |item: &&StoredTask| item.tenant == redrive.tenant && redrive.task.shard == self.shard;
+        let key = redrive.task.0;
+        let here = |item: &&StoredTask<'_>| item.tenant == redrive.tenant;
         let item = self.tasks.get(&key).filter(here).ok_or(Rejection::NotLive)?;
         match item.stage {
             Stage::Ended { state: State::Completed, .. } => return Err(Rejection::NotLive),
-            Stage::Ended { at, .. } if at != redrive.ended_at => return Err(Rejection::RecordChanged),
+            Stage::Ended { at, .. } if at != redrive.ended_at.0 => return Err(Rejection::RecordChanged),
             _ => {}
         }
         let queue = (item.tenant, item.command);
-        let unique_key = item.key.filter(|_| redrive.readmits && item.options.values().unique.is_some());
+        let unique_key = item.key.filter(|_| readmits && item.options.idempotency_mode.is_some());
         self.open(queue);
+        let record = self.recorded(redrive.task, redrive.record);
         match unique_key {
-            Some(name) => self.bind_again(redrive, queue, name)?,
+            Some(name) => self.bind_again(&record, queue, name)?,
             None => self.check_room(queue)?,
         }
         self.leave(key);
         self.count_ending(key);
         let item = self.item(key);
-        if redrive.clears_saved {
-            item.clear_saved();
-        }
+        item.take_record(&record);
         if !redrive.keep_attempts {
             item.attempts = 0;
         }
         // If the task keeps its attempts and has used all of them, its maximum increases by one.
         item.max_attempts = item.max_attempts.max(item.attempts.saturating_add(1));
         item.priority = redrive.priority.unwrap_or(item.priority).min(9);
-        item.payload = redrive.payload;
-        let options = item.options.values();
-        let expires_at = options.expires_at.filter(|time| *time > self.schedule);
-        self.item(key).options = Options::of(OptionValues { expires_at, ..options });
-        self.expiries.extend(expires_at.map(|time| (time, key)));
+        let expires_at = item.options.expires_at.filter(|time| time.0 > self.schedule);
+        self.item(key).options.expires_at = expires_at;
+        self.expiries.extend(expires_at.map(|time| (time.0, key)));
         self.join_keys(key, true);
-        self.become_ready_after(key, redrive.delay);
-        if redrive.readmits {
+        self.become_ready_after(key, redrive.delay.0);
+        if readmits {
             self.reclaim_turn(key);
         }
         self.tell_batch(key, None);
         let view = self.view(redrive.task).expect("it is live");
-        Ok(Answer::Redriven(Box::new(view)))
+        Ok(Outcome::Redriven(Box::new(view)))
     }
 
-    fn edit(&mut self, edit: &Edit) -> Result<Answer, Rejection> {
+    fn edit(&mut self, edit: &Edit<'a>, clears_saved: bool) -> Result<Outcome, Rejection> {
         let key = self.live(edit.tenant, edit.task).ok_or(Rejection::NotLive)?;
         let lease = self.lease;
         let schedule = self.schedule;
         if let Stage::Leased { .. } = self.tasks[&key].stage {
             return Err(Rejection::IsLeased);
         }
-        edit.payload.map_or(Ok(()), |payload| self.check_growth(key, payload))?;
+        edit.payload.map_or(Ok(()), |payload| self.check_growth(key, payload.len()))?;
         let item = self.item(key);
         if let Some(most) = edit.max_attempts {
             item.max_attempts = most.clamp(1, 1_000_000).max(item.attempts.saturating_add(1));
         }
         item.webhook = edit.webhook.unwrap_or(item.webhook);
-        item.payload = edit.payload.unwrap_or(item.payload);
-        if edit.clears_saved {
-            item.clear_saved();
+        if let Some(payload) = edit.payload {
+            item.payload = Payload::Resident(payload.into());
+        }
+        if clears_saved {
+            item.options.saved.clear();
         }
         let priority = edit.priority.unwrap_or(item.priority).min(9);
         if priority != item.priority || edit.schedule.is_some() {
@@ -938,10 +977,12 @@ impl Model {
             let waits_for = match (edit.schedule, &item.stage) {
                 (None, Stage::DelayedByLease(_) | Stage::DelayedBySchedule(_)) => Some(item.stage.clone()),
                 (None | Some(ReadyAt::Now), _) => None,
-                (Some(ReadyAt::After(delay)), _) => {
+                (Some(ReadyAt::After(Millis(delay))), _) => {
                     (delay > 0).then(|| Stage::DelayedByLease(lease.saturating_add(delay)))
                 }
-                (Some(ReadyAt::At(time)), _) => (time > schedule).then_some(Stage::DelayedBySchedule(time)),
+                (Some(ReadyAt::At(ScheduleTime(time))), _) => {
+                    (time > schedule).then_some(Stage::DelayedBySchedule(time))
+                }
             };
             self.leave(key);
             self.item(key).priority = priority;
@@ -955,40 +996,37 @@ impl Model {
                 None => self.become_ready(key),
             }
         }
-        let options = self.tasks[&key].options.values();
-        if edit.clears_saved && edit.payload.is_some() && options.waits_for_room {
-            self.item(key).options = Options::of(OptionValues { revision: options.revision + 1, ..options });
+        let part = self.item(key).options.batch.as_mut();
+        if let Some(part) = part.filter(|part| clears_saved && edit.payload.is_some() && part.waits_for_room) {
+            part.revision += 1;
             self.tell_batch(key, None);
         }
-        Ok(Answer::Edited(Box::new(self.view(edit.task).expect("it is live"))))
+        Ok(Outcome::Edited(Box::new(self.view(edit.task).expect("it is live"))))
     }
 
-    fn amend(&mut self, amend: &Amend) -> Result<Answer, Rejection> {
+    fn amend(&mut self, amend: &Amend<'a>) -> Result<Outcome, Rejection> {
         if self.live(amend.tenant, amend.task).is_some() {
             return Err(Rejection::NotEnded);
         }
-        let shard = self.shard;
+        let record = self.recorded(amend.task, amend.record);
         let index = self.index;
-        let item = self.tasks.get_mut(&amend.task.key).ok_or(Rejection::NotLive)?;
-        if item.tenant != amend.tenant || amend.task.shard != shard {
+        let item = self.tasks.get_mut(&amend.task.0).ok_or(Rejection::NotLive)?;
+        if item.tenant != amend.tenant {
             return Err(Rejection::NotLive);
         }
         let Stage::Ended { state: State::Dead, at, .. } = &mut item.stage else { return Err(Rejection::NotLive) };
-        if *at != amend.ended_at {
+        if *at != amend.ended_at.0 {
             return Err(Rejection::RecordChanged);
         }
         *at = index;
-        item.payload = amend.payload;
-        if amend.clears_saved {
-            item.clear_saved();
-        }
-        item.max_attempts = amend.max_attempts.clamp(1, 1_000_000);
-        self.notice(amend.task.key);
-        Ok(Answer::Edited(Box::new(self.view(amend.task).expect("it is dead"))))
+        item.take_record(&record);
+        item.max_attempts = record.max_attempts.clamp(1, 1_000_000);
+        self.notice(amend.task.0);
+        Ok(Outcome::Edited(Box::new(self.view(amend.task).expect("it is dead"))))
     }
 }
 
 /// Whether the claim serves its queues in turn.
-fn in_turn(claim: &Claim) -> bool {
-    claim.commands.is_empty() || claim.order == Order::Fair
+fn in_turn(claim: &Claim<'_>) -> bool {
+    claim.commands.is_empty() || claim.order == ClaimOrder::Fair
 }

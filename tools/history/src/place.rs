@@ -2,13 +2,15 @@
 //! its position. An operation with unknown outcome took effect if the log has it. An operation that was rejected before
 //! the log must not be in it. Every operation in the log must have been requested.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
+
+use queue::op::End;
+use queue::{Op, Outcome, Rejection};
 
 use crate::History;
 use crate::finding::{Finding, Stop, Summary};
-use crate::history::{Kind, LoggedBytes, OutcomeKind, Row, decode, encode};
-use crate::record::{Amend, Answer, Call, Outcome, Redrive, Rejection};
+use crate::history::{Kind, OutcomeKind, Row};
+use crate::record::Logged;
 
 /// The match between the log and the clients' operations.
 #[derive(Default)]
@@ -29,7 +31,7 @@ struct Unplaced<'a> {
     by_number: BTreeMap<(u64, u16), u32>,
     /// Operations with unknown outcome, oldest first. Identical operations cannot be distinguished, so the first free
     /// one is matched. It began before the log entry was committed, which is all that the other checks require.
-    by_call: BTreeMap<&'a [u8], Vec<u32>>,
+    by_call: BTreeMap<(u16, &'a [u8]), Vec<u32>>,
     /// Answered claims, sorted.
     claims: Vec<((u64, u16), u32)>,
     /// The same claims, sorted by their parameters.
@@ -82,7 +84,7 @@ fn unplaced(history: &History) -> Unplaced<'_> {
     for (place, row) in history.rows.iter().enumerate() {
         if row.outcome == OutcomeKind::Answered && row.kind == Kind::Claim {
             unplaced.claims.push(((row.number, row.part), place as u32));
-            unplaced.equal_claims.push((history.call_bytes(row), place as u32));
+            unplaced.equal_claims.push((row.bytes(), place as u32));
         }
         if row.outcome != OutcomeKind::Answered && matches!(row.kind, Kind::Write | Kind::Claim) {
             unplaced.by_number.insert((row.number, row.part), place as u32);
@@ -95,8 +97,8 @@ fn unplaced(history: &History) -> Unplaced<'_> {
     unplaced.equal_claims.sort_unstable();
     unknown.sort_unstable();
     for (_, place) in unknown {
-        let call = history.call_bytes(&history.rows[place as usize]);
-        unplaced.by_call.entry(call).or_default().push(place);
+        let row = &history.rows[place as usize];
+        unplaced.by_call.entry((row.shard, row.bytes())).or_default().push(place);
     }
     unplaced
 }
@@ -143,20 +145,18 @@ fn shard_log(
         }
         let Some(body) = entry.body() else { continue };
         placement.summary.entries += 1;
-        let mut by_call: Vec<(&[u8], u32)> =
-            here.iter().map(|place| (history.call_bytes(row(*place)), *place)).collect();
+        let mut by_call: Vec<(&[u8], u32)> = here.iter().map(|place| (row(*place).bytes(), *place)).collect();
         by_call.sort_unstable();
-        for logged in history.logged(&body) {
+        for logged in &body.operations {
             placement.summary.logged += 1;
-            let call = as_asked(&logged);
-            let call = call.as_ref();
+            let call = &logged.op.0[..];
             let found = if logged.number == 0 {
                 let first = by_call.partition_point(|(known, _)| *known < call);
                 let equal = by_call[first..].iter().take_while(|(known, _)| *known == call);
                 let mut free = equal.map(|(_, place)| *place).filter(|place| !placement.in_log[*place as usize]);
                 let had_begun = |place: &u32| answered_by.get(from).is_none_or(|by| row(*place).t0 <= *by);
                 let unanswered = || {
-                    let equal = unplaced.by_call.get(call)?;
+                    let equal = unplaced.by_call.get(&(shard, call))?;
                     let taken = taken.entry(call.to_vec()).or_default();
                     let first = equal.get(*taken).copied().filter(had_begun)?;
                     *taken += 1;
@@ -172,18 +172,17 @@ fn shard_log(
             };
             let place = match found {
                 Some(place) => place,
-                None if logged.number == 0 && is_the_servers(logged.call) => SERVER_ITSELF,
-                None if is_in_vain(&logged, call, unplaced, &placement.in_log) => SERVER_ITSELF,
-                None => return Err(asked_by_nobody(history, &logged, shard, *index).into()),
+                None if logged.number == 0 && is_the_servers(&logged.op.op()) => SERVER_ITSELF,
+                None if is_in_vain(logged, call, unplaced, &placement.in_log) => SERVER_ITSELF,
+                None => return Err(asked_by_nobody(history, logged, shard, *index).into()),
             };
             if place != SERVER_ITSELF {
-                check_asker(history, place, &logged, placement).map_err(|finding| finding.at(shard, *index))?;
+                check_asker(history, shard, place, logged, placement).map_err(|finding| finding.at(shard, *index))?;
                 placement.in_log[place as usize] = true;
             }
             asked.push(place);
         }
-        if let Some(place) =
-            here.iter().find(|place| must_be_in_log(history, row(**place), placement.in_log[**place as usize]))
+        if let Some(place) = here.iter().find(|place| must_be_in_log(row(**place), placement.in_log[**place as usize]))
         {
             let what = format!(
                 "operation {} was acknowledged at {shard}:{index}, but that entry does not contain it",
@@ -197,7 +196,7 @@ fn shard_log(
     let last = log.entries.keys().next_back().copied().unwrap_or_default();
     for place in placed {
         let row = row(*place);
-        if row.index > last || must_be_in_log(history, row, placement.in_log[*place as usize]) {
+        if row.index > last || must_be_in_log(row, placement.in_log[*place as usize]) {
             let what = format!(
                 "operation {} was answered at {shard}:{}, but the log has no such entry",
                 row.number, row.index
@@ -210,60 +209,50 @@ fn shard_log(
 
 /// Whether the operation must be in its entry but was not found there. The server may answer an empty claim without the
 /// log, and a creation in a full queue.
-fn must_be_in_log(history: &History, row: &Row, found: bool) -> bool {
-    let has_no_effect = |outcome| match outcome {
-        Outcome::Answered { answer: Answer::Claimed(grants), .. } => grants.is_empty(),
-        Outcome::Answered { answer: Answer::Rejected(Rejection::QueueFull), .. } => {
-            matches!(history.call(row), Call::Create(_))
-        }
+fn must_be_in_log(row: &Row, found: bool) -> bool {
+    let has_no_effect = || match row.applied() {
+        Some(Outcome::Claimed(grants)) => grants.is_empty(),
+        Some(Outcome::Rejected(Rejection::QueueFull)) => matches!(row.seen.call.op(), Some(Op::Create(_))),
         _ => false,
     };
     match row.kind {
         _ if found => false,
-        Kind::Write | Kind::Claim => !has_no_effect(history.outcome(row)),
+        Kind::Write | Kind::Claim => !has_no_effect(),
         Kind::Linearizable | Kind::AtLeast | Kind::Stale => false,
-    }
-}
-
-/// Returns the operation as the client sent it. The client does not know the entry that ended the task to redrive or
-/// amend.
-fn as_asked<'a>(logged: &LoggedBytes<'a>) -> Cow<'a, [u8]> {
-    match decode(logged.call) {
-        Call::Redrive(redrive) => Cow::Owned(encode(&Call::Redrive(Redrive { ended_at: 0, ..redrive }))),
-        Call::Amend(amend) => Cow::Owned(encode(&Call::Amend(Amend { ended_at: 0, ..amend }))),
-        _ => Cow::Borrowed(logged.call),
     }
 }
 
 /// Whether the server itself proposes this operation: settings, steps of bulk operations, tries of callbacks,
 /// operations on schedules and batches, operations between shards, and the return of a grant that could not be
 /// delivered.
-fn is_the_servers(call: &[u8]) -> bool {
+fn is_the_servers(op: &Op<'_>) -> bool {
     matches!(
-        decode(call),
-        Call::Configure(_)
-            | Call::PostponeDeletion(_)
-            | Call::ResetTime
-            | Call::Conserve(_)
-            | Call::SetStorageQuota
-            | Call::AllowPaging
-            | Call::SpreadIfNew { .. }
-            | Call::Declare
-            | Call::BesideTasks
-            | Call::ForgetSessions { .. }
-            | Call::BulkStep(_)
-            | Call::Callback(_)
-            | Call::Schedule(_)
-            | Call::Batch(_)
-            | Call::Deliver { .. }
-            | Call::Confirm { .. }
-            | Call::Release { .. }
+        op,
+        Op::Configure(_)
+            | Op::PostponeDeletion(_)
+            | Op::ResetTime
+            | Op::Conserve(_)
+            | Op::SetStorageQuota { .. }
+            | Op::AllowPaging { .. }
+            | Op::SpreadIfNew { .. }
+            | Op::Declare(_)
+            | Op::SetOwned(_)
+            | Op::PutValue(_)
+            | Op::DeleteValues(_)
+            | Op::Publish { .. }
+            | Op::ForgetSessions { .. }
+            | Op::BulkStep(_)
+            | Op::Callback(_)
+            | Op::Schedule(_)
+            | Op::Batch(_)
+            | Op::Outbox(_)
+            | Op::EndAttempt { end: End::Release { .. }, .. }
     )
 }
 
 /// Whether this is an earlier attempt of a waiting claim. A waiting claim is logged again when a task may be available,
 /// and only the last attempt is answered. The replay checks that the earlier attempts were granted nothing.
-fn is_in_vain(logged: &LoggedBytes<'_>, call: &[u8], unplaced: &Unplaced<'_>, in_log: &[bool]) -> bool {
+fn is_in_vain(logged: &Logged, call: &[u8], unplaced: &Unplaced<'_>, in_log: &[bool]) -> bool {
     let waits = |place: u32| !in_log[place as usize];
     if logged.number == 0 {
         let first = unplaced.equal_claims.partition_point(|(known, _)| *known < call);
@@ -276,7 +265,7 @@ fn is_in_vain(logged: &LoggedBytes<'_>, call: &[u8], unplaced: &Unplaced<'_>, in
     unplaced.claims.binary_search_by_key(&name, |(known, _)| *known).is_ok_and(|found| waits(unplaced.claims[found].1))
 }
 
-fn term_differs(row: &Row, place: u32, term: u32) -> Finding {
+fn term_differs(row: &Row, place: u32, term: u64) -> Finding {
     let Row { number, shard, index, .. } = *row;
     let what =
         format!("operation {number} was answered at {shard}:{}:{index}, but that entry has term {term}", row.term);
@@ -285,7 +274,13 @@ fn term_differs(row: &Row, place: u32, term: u32) -> Finding {
 }
 
 /// Checks that the matched client operation may have requested this log operation.
-fn check_asker(history: &History, place: u32, logged: &LoggedBytes<'_>, placement: &Placement) -> Result<(), Finding> {
+fn check_asker(
+    history: &History,
+    shard: u16,
+    place: u32,
+    logged: &Logged,
+    placement: &Placement,
+) -> Result<(), Finding> {
     let row = &history.rows[place as usize];
     let number = row.number;
     // A claim without a result may have been logged and kept waiting before it was rejected.
@@ -296,21 +291,20 @@ fn check_asker(history: &History, place: u32, logged: &LoggedBytes<'_>, placemen
     if logged.number != 0 && placement.in_log[place as usize] && row.kind != Kind::Claim {
         return Err(Finding::new("S8", format!("operation {number} is in the log twice")).by(place as usize));
     }
-    if history.call_bytes(row) != as_asked(logged).as_ref() {
-        let logged: Call = decode(logged.call);
-        let what = format!("operation {number} is {:?}, but the log has {logged:?}", history.call(row));
+    if (row.shard, row.bytes()) != (shard, &logged.op.0[..]) {
+        let what = format!("operation {number} is {:?}, but the log has {:?}", row.seen.call, logged.op);
         return Err(Finding::new("S2", what).by(place as usize));
     }
     Ok(())
 }
 
 /// Explains a log operation that matches no client operation that may be at this position.
-fn asked_by_nobody(history: &History, logged: &LoggedBytes<'_>, shard: u16, index: u64) -> Finding {
+fn asked_by_nobody(history: &History, logged: &Logged, shard: u16, index: u64) -> Finding {
     let is_it = |row: &&Row| match logged.number {
-        0 => history.call_bytes(row) == as_asked(logged).as_ref(),
+        0 => row.bytes() == logged.op.0,
         number => (row.number, row.part) == (number, logged.part),
     };
-    let call: Call = decode(logged.call);
+    let call = &logged.op;
     let found = history.rows.iter().position(|row| row.outcome == OutcomeKind::Answered && is_it(&row));
     let Some(place) = found else {
         return Finding::new("S2", format!("no client sent the logged operation {call:?}")).at(shard, index);
@@ -318,11 +312,7 @@ fn asked_by_nobody(history: &History, logged: &LoggedBytes<'_>, shard: u16, inde
     let row = &history.rows[place];
     // The operation may also be at the position of its answer.
     let entry = history.logs.get(&row.shard).and_then(|log| log.entries.get(&row.index)?.body());
-    let also = entry.is_some_and(|body| {
-        history
-            .logged(&body)
-            .any(|other| (other.number, other.part, other.call) == (logged.number, logged.part, logged.call))
-    });
+    let also = entry.is_some_and(|body| body.operations.contains(logged));
     let (id, what) = if also {
         ("S8", format!("operation {} is in the log twice: at {} and at {index}", row.number, row.index))
     } else {

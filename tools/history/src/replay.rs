@@ -7,15 +7,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::map::IdMap;
+use base::{Index, Millis, ShardId};
+use queue::batches::batch_text;
+use queue::op::{Credential, End, ReadyAt};
+use queue::outcome::Grant;
+use queue::{Op, Outcome, Rejection, TaskId};
 
 use crate::History;
-use crate::blame;
+use crate::blame::{self, Blame};
 use crate::finding::{Finding, Stop};
-use crate::history::{Kind, OutcomeKind, Row, StoredBody, decode};
+use crate::history::{Kind, OutcomeKind, Row};
 use crate::model::Model;
 use crate::place::{Placement, SERVER_ITSELF};
 use crate::reached::Reached;
-use crate::record::{Answer, Call, Export, Grant, Outcome, ReadyAt, Rejection, Run, Task};
+use crate::record::{Body, Call, Export, Received, Run};
 
 /// Stops at the first answer that differs from the model's. Otherwise returns the rare events that the log contains.
 pub(crate) fn check(
@@ -25,18 +30,14 @@ pub(crate) fn check(
 ) -> Result<BTreeMap<&'static str, usize>, Stop> {
     let mut reached = BTreeMap::new();
     let mut models = Vec::new();
-    let mut exports: BTreeMap<u16, Vec<(Vec<u16>, Export)>> = BTreeMap::new();
-    for (nodes, export) in history.distinct_exports() {
-        exports.entry(export.at.shard).or_default().push((nodes, export));
-    }
     for shard in 0..run.shards {
-        let exports = exports.remove(&shard).unwrap_or_default();
+        let exports = history.exports.iter().filter(|(_, export)| export.at.shard.0 == shard).collect();
         let nothing = Vec::new();
         let asked = placement.asked.get(&shard).unwrap_or(&nothing);
         let mut replay = Replay {
             history,
             shard,
-            model: Model::new(shard, run),
+            model: Model::new(ShardId(shard), run),
             drift_ppm: u64::from(run.drift_ppm),
             real: IdMap::default(),
             granted: BTreeSet::new(),
@@ -52,7 +53,7 @@ pub(crate) fn check(
         }
     }
     if let Some(id) = models.iter().find_map(Model::busy_batch).filter(|_| run.healed.is_some()) {
-        let what = format!("batch {id:x} still expects a task or a child batch to end after the drain");
+        let what = format!("batch {} still expects a task or a child batch to end after the drain", batch_text(&id));
         return Err(Finding::new("L4", what).into());
     }
     Ok(reached)
@@ -61,7 +62,7 @@ pub(crate) fn check(
 struct Replay<'a> {
     history: &'a History,
     shard: u16,
-    model: Model,
+    model: Model<'a>,
     drift_ppm: u64,
     /// Times of live tasks on the test clock, by key.
     real: IdMap<TestClockTimes>,
@@ -82,16 +83,16 @@ struct TestClockTimes {
     /// The operation that started the lease or the delay.
     since: u32,
     /// The operation that closed the last grant, and its entry.
-    closed: Option<(u32, u64)>,
+    closed: Option<(u32, Index)>,
 }
 
-impl Replay<'_> {
-    fn run(&mut self, asked: &[u32], placement: &Placement, mut exports: Vec<(Vec<u16>, Export)>) -> Result<(), Stop> {
+impl<'a> Replay<'a> {
+    fn run(&mut self, asked: &[u32], placement: &Placement, mut exports: Vec<&(Vec<u16>, Export)>) -> Result<(), Stop> {
         let history = self.history;
         let reads = self.reads(placement);
         let mut reads = reads.iter().copied().peekable();
         let mut asked = asked.iter().copied();
-        exports.sort_by_key(|(_, export)| export.at.index);
+        exports.sort_by_key(|(_, export)| export.at.index.0);
         let mut exports = exports.into_iter().peekable();
         let entries = history.logs.get(&self.shard).map(|log| &log.entries);
         let mut last = 0;
@@ -100,28 +101,28 @@ impl Replay<'_> {
             while let Some(read) = reads.next_if(|read| history.rows[*read as usize].index < *index) {
                 self.read(read)?;
             }
-            while let Some((nodes, export)) = exports.next_if(|(_, export)| export.at.index < *index) {
-                self.export(&nodes, &export)?;
+            while let Some((nodes, export)) = exports.next_if(|(_, export)| export.at.index.0 < *index) {
+                self.export(nodes, export)?;
             }
             last = *index;
             if let Some(body) = entry.body() {
-                let count = history.logged(&body).count();
+                let count = body.operations.len();
                 let asked: Vec<u32> = asked.by_ref().take(count).collect();
-                self.entry(*index, &body, asked)?;
+                self.entry(*index, body, asked)?;
             }
         }
         for read in reads {
             self.read(read)?;
         }
         for (nodes, export) in exports {
-            if export.at.index > last {
+            if export.at.index.0 > last {
                 let what = format!(
                     "node {} has applied entry {}:{}, which is missing from every log",
-                    nodes[0], self.shard, export.at.index
+                    nodes[0], self.shard, export.at.index.0
                 );
                 return Err(Stop::Inconclusive(what));
             }
-            self.export(&nodes, &export)?;
+            self.export(nodes, export)?;
         }
         Ok(())
     }
@@ -141,29 +142,39 @@ impl Replay<'_> {
     fn read(&mut self, place: u32) -> Result<(), Finding> {
         let history = self.history;
         let row = &history.rows[place as usize];
-        let call = history.call(row);
-        let Outcome::Answered { answer, .. } = history.outcome(row) else { panic!("it was answered") };
-        let expected = match &call {
-            Call::Claim(claim) if self.model.has_work(claim) => self.model.clone().apply(&call),
-            Call::Claim(claim) => {
-                self.reached.nothing(claim, &self.model);
-                Answer::Claimed(Box::default())
+        let Received::Answered { answer, .. } = &row.seen.outcome else { panic!("it was answered") };
+        let blame = match &row.seen.call {
+            Call::Read(query, _) => {
+                let expected = self.model.read(query);
+                (*answer != expected).then(|| blame::read(&self.model, query, answer, &expected))
             }
-            Call::Create(create) if self.model.is_full(create) => Answer::Rejected(Rejection::QueueFull),
-            // Only creations are refused without the log.
-            Call::Create(_) => self.model.clone().apply(&call),
-            _ => self.model.apply(&call),
+            Call::Write(_, op) => {
+                let (op, answer) = (op.op(), row.applied().expect("the answer to a write is an outcome"));
+                let expected = self.without_log(&op);
+                (*answer != expected).then(|| self.blame(&op, answer, &expected))
+            }
         };
-        if answer == expected {
-            return Ok(());
-        }
-        Err(self.blamed(place, &call, &answer, &expected, row.index))
+        blame.map_or(Ok(()), |blame| Err(self.finding(place, blame, row.index)))
     }
 
-    fn blamed(&self, place: u32, call: &Call, answer: &Answer, expected: &Answer, index: u64) -> Finding {
+    /// Returns the expected outcome of an operation that the server has answered without the log.
+    fn without_log(&mut self, op: &Op<'a>) -> Outcome {
+        match op {
+            Op::Claim(claim) if !self.model.has_work(claim) => {
+                self.reached.nothing(claim, &self.model);
+                Outcome::Claimed(Vec::new())
+            }
+            Op::Create(create) if self.model.is_full(create) => Outcome::Rejected(Rejection::QueueFull),
+            _ => self.model.clone().apply(op),
+        }
+    }
+
+    fn blame(&self, op: &Op<'_>, answer: &Outcome, expected: &Outcome) -> Blame {
+        blame::outcome(&self.model, op, answer, expected, |task| self.real.get(&task.0)?.closed)
+    }
+
+    fn finding(&self, place: u32, (id, what, task): Blame, index: u64) -> Finding {
         let number = self.history.rows[place as usize].number;
-        let closed = |task: Task| self.real.get(&task.key).and_then(|real| real.closed);
-        let (id, what, task) = blame::answer(&self.model, call, answer, expected, closed);
         let finding = Finding::new(id, format!("operation {number}: {what}")).by(place as usize).at(self.shard, index);
         match task {
             Some(task) => finding.of(task),
@@ -178,8 +189,8 @@ impl Replay<'_> {
             } else {
                 String::new()
             };
-            let what = format!("state of nodes {nodes:?} at {}:{}: {what}{lost}", self.shard, export.at.index);
-            let finding = Finding::new(id, what).at(self.shard, export.at.index);
+            let what = format!("state of nodes {nodes:?} at {}:{}: {what}{lost}", self.shard, export.at.index.0);
+            let finding = Finding::new(id, what).at(self.shard, export.at.index.0);
             match task {
                 Some(task) => finding.of(task),
                 None => finding,
@@ -188,17 +199,17 @@ impl Replay<'_> {
     }
 
     /// Describes which of a client's creations are missing. This distinguishes a truncated log from a single lost task.
-    fn lost_creates(&self, task: Task, export: &Export) -> String {
-        let created = |row: &Row| match self.history.outcome(row) {
-            Outcome::Answered { answer: Answer::Created { task, .. }, .. } if task.shard == self.shard => Some(task),
+    fn lost_creates(&self, task: TaskId, export: &Export) -> String {
+        let created = |row: &Row| match row.applied() {
+            Some(Outcome::Created(new)) if new.id.shard.0 == self.shard => Some(new.id),
             _ => None,
         };
         let rows =
             self.history.rows.iter().filter(|row| row.kind == Kind::Write && row.outcome == OutcomeKind::Answered);
-        let all: Vec<(u32, Task)> = rows.filter_map(|row| Some((row.client, created(row)?))).collect();
+        let all: Vec<(u32, TaskId)> = rows.filter_map(|row| Some((row.client, created(row)?))).collect();
         let Some((client, _)) = all.iter().find(|(_, known)| *known == task) else { return String::new() };
-        let of_client: Vec<Task> = all.iter().filter(|known| known.0 == *client).map(|known| known.1).collect();
-        let here = |task: &Task| export.tasks.iter().any(|view| view.task == *task);
+        let of_client: Vec<TaskId> = all.iter().filter(|known| known.0 == *client).map(|known| known.1).collect();
+        let here = |task: &TaskId| export.tasks.iter().any(|view| view.id == *task);
         let missing: Vec<usize> = (0..of_client.len()).filter(|place| !here(&of_client[*place])).collect();
         let first = missing[0] + 1;
         let last = missing[missing.len() - 1] + 1;
@@ -210,50 +221,43 @@ impl Replay<'_> {
         )
     }
 
-    fn entry(&mut self, index: u64, body: &StoredBody, mut asked: Vec<u32>) -> Result<(), Finding> {
+    fn entry(&mut self, index: u64, body: &'a Body, mut asked: Vec<u32>) -> Result<(), Finding> {
         let history = self.history;
         let expired = self.model.begin(index, body.lease, body.schedule);
         self.reached.entry(body.proposed_in, &self.model, &expired);
         for expired in expired {
-            let real = self.real.entry(expired.task.key).or_default();
+            let real = self.real.entry(expired.task.key.0).or_default();
             real.expired = real.lease;
             real.delayed = real.lease;
             if let Some(delay) = expired.delay {
                 real.delayed = later(real.lease, delay, self.drift_ppm);
             }
         }
-        let calls: Vec<_> = history.logged(body).map(|logged| logged.call).collect();
-        for here in 0..calls.len() {
-            let call: Call = decode(calls[here]);
-            self.learn_tenants(&call);
-            self.reached.asked(&call, &self.model);
-            let expected = self.model.apply(&call);
-            self.reached.answered(&call, &expected);
-            self.reached.stepped(&call, &expected, &self.model);
-            let answer_of = |place: u32| {
-                let row = history.rows.get(place as usize).filter(|row| row.outcome == OutcomeKind::Answered)?;
-                match history.outcome(row) {
-                    Outcome::Answered { answer, .. } => Some(answer),
-                    _ => None,
-                }
-            };
+        let ops: Vec<_> = body.operations.iter().map(|logged| &logged.op).collect();
+        for here in 0..ops.len() {
+            let op = ops[here].op();
+            self.reached.asked(&op, &self.model);
+            let expected = self.model.apply(&op);
+            self.reached.answered(&op, &expected);
+            self.reached.stepped(&op, &expected, &self.model);
+            let answer_of = |place: u32| history.rows.get(place as usize)?.applied();
             let mut answer = answer_of(asked[here]);
-            if answer.as_ref().is_some_and(|answer| !same(answer, &expected)) {
+            if answer.is_some_and(|answer| !same(answer, &expected)) {
                 // Only the answers show the order of identical operations in one entry.
-                let equal = (here + 1..calls.len()).filter(|other| calls[*other] == calls[here]);
-                let fits = |other: &usize| answer_of(asked[*other]).is_none_or(|answer| same(&answer, &expected));
+                let equal = (here + 1..ops.len()).filter(|other| ops[*other] == ops[here]);
+                let fits = |other: &usize| answer_of(asked[*other]).is_none_or(|answer| same(answer, &expected));
                 if let Some(other) = equal.into_iter().find(fits) {
                     asked.swap(here, other);
                     answer = answer_of(asked[here]);
                 }
             }
             let place = asked[here];
-            if let Some(answer) = &answer {
+            if let Some(answer) = answer {
                 if !same(answer, &expected) {
-                    return Err(self.blamed(place, &call, answer, &expected, index));
+                    return Err(self.finding(place, self.blame(&op, answer, &expected), index));
                 }
-                if let Answer::Claimed(grants) = answer {
-                    grants.iter().for_each(|grant| self.model.learn(grant.task.task, &grant.token));
+                if let Outcome::Claimed(grants) = answer {
+                    grants.iter().for_each(|grant| self.model.learn(grant.task.id, &grant.token));
                 }
             }
             if let Some((id, what, task)) = self.model.wrong() {
@@ -264,27 +268,17 @@ impl Replay<'_> {
                 self.look_at_the_clock(SERVER_ITSELF, &item, &answer, index)?;
             }
             self.claimed_once(place, &expected, index)?;
-            self.look_at_the_clock(place, &call, &expected, index)?;
+            self.look_at_the_clock(place, &op, &expected, index)?;
         }
         Ok(())
     }
 
-    /// Gives the model the names of the tenants whose tasks may have to wait for room.
-    fn learn_tenants(&mut self, call: &Call) {
-        let Call::Deliver { items, .. } = call else { return };
-        for item in items {
-            if let Call::Create(create) = item {
-                self.model.learn_tenant(create.tenant, self.history.text(create.tenant));
-            }
-        }
-    }
-
     /// A waiting claim may be in the log several times. Only the last attempt, which is the one that is answered, may
     /// be granted tasks.
-    fn claimed_once(&mut self, place: u32, answer: &Answer, index: u64) -> Result<(), Finding> {
-        let Answer::Claimed(grants) = answer else { return Ok(()) };
+    fn claimed_once(&mut self, place: u32, answer: &Outcome, index: u64) -> Result<(), Finding> {
+        let Outcome::Claimed(grants) = answer else { return Ok(()) };
         let Some(grant) = grants.first() else { return Ok(()) };
-        let found = |id, what: &str| Finding::new(id, what).of(grant.task.task).at(self.shard, index);
+        let found = |id, what: &str| Finding::new(id, what).of(grant.task.id).at(self.shard, index);
         if place == SERVER_ITSELF {
             return Err(found("S8", "a claim was granted tasks by an entry whose answer the client did not receive"));
         }
@@ -303,40 +297,40 @@ impl Replay<'_> {
     }
 
     /// Updates the times on the test clock and checks that a grant did not come too early.
-    fn look_at_the_clock(&mut self, place: u32, call: &Call, answer: &Answer, index: u64) -> Result<(), Finding> {
+    fn look_at_the_clock(&mut self, place: u32, op: &Op<'_>, answer: &Outcome, index: u64) -> Result<(), Finding> {
         let row = (place != SERVER_ITSELF).then(|| &self.history.rows[place as usize]);
         let t0 = row.map_or(0, |row| row.t0);
         let drift = self.drift_ppm;
-        let after = |delay| later(t0, delay, drift);
-        match (call, answer) {
-            (Call::Claim(_), Answer::Claimed(grants)) => {
+        let after = |delay: Millis| later(t0, delay.0, drift);
+        match (op, answer) {
+            (Op::Claim(_), Outcome::Claimed(grants)) => {
                 for grant in grants {
                     if let Some(row) = row.filter(|row| row.outcome == OutcomeKind::Answered) {
                         self.granted_in_time(place, row.t1, grant, index)?;
                     }
-                    let real = self.real.entry(grant.task.task.key).or_default();
+                    let real = self.real.entry(grant.task.id.key.0).or_default();
                     let lease = after(grant.length);
                     *real = TestClockTimes { lease, since: place, closed: real.closed, ..TestClockTimes::default() };
                 }
             }
-            (Call::Create(create), Answer::Created { task, .. }) => {
+            (Op::Create(create), Outcome::Created(new)) => {
                 if let ReadyAt::After(delay) = create.schedule {
                     self.real.insert(
-                        task.key,
+                        new.id.key.0,
                         TestClockTimes { delayed: after(delay), since: place, ..TestClockTimes::default() },
                     );
                 }
             }
-            (Call::Extend { lease, .. }, Answer::Extended { remaining, .. }) => {
+            (Op::Extend { lease, .. } | Op::Progress { lease, .. }, Outcome::Extended { remaining, .. }) => {
                 let until = after(*remaining);
-                let real = self.real.entry(lease.task.key).or_default();
+                let real = self.real.entry(lease.task.0).or_default();
                 if real.lease < until {
                     real.lease = until;
                     real.since = place;
                 }
             }
-            (Call::Redrive(redrive), Answer::Redriven(_)) => {
-                let real = self.real.entry(redrive.task.key).or_default();
+            (Op::Redrive(redrive) | Op::Readmit(redrive), Outcome::Redriven(_)) => {
+                let real = self.real.entry(redrive.task.0).or_default();
                 *real = TestClockTimes {
                     delayed: after(redrive.delay),
                     since: place,
@@ -344,38 +338,38 @@ impl Replay<'_> {
                     ..TestClockTimes::default()
                 };
             }
-            (Call::Edit(edit), Answer::Edited(_)) => {
+            (Op::Edit(edit) | Op::Rewrite(edit), Outcome::Edited(_)) => {
                 if let Some(schedule) = edit.schedule {
-                    let real = self.real.entry(edit.task.key).or_default();
+                    let real = self.real.entry(edit.task.0).or_default();
                     let delayed = if let ReadyAt::After(delay) = schedule { after(delay) } else { 0 };
                     real.delayed = delayed;
                     real.since = place;
                 }
             }
-            (Call::Nack { lease, .. } | Call::Release { lease, .. }, Answer::Retried { .. } | Answer::Released) => {
-                let delay = match (call, answer) {
-                    (_, Answer::Retried { delay, .. }) | (Call::Release { delay, .. }, _) => *delay,
-                    _ => 0,
+            (Op::EndAttempt { lease, end }, Outcome::Retried { .. } | Outcome::Released) => {
+                let delay = match (end, answer) {
+                    (_, Outcome::Retried { delay, .. }) | (End::Release { delay }, _) => *delay,
+                    _ => Millis(0),
                 };
-                let closed = match lease.by {
-                    crate::record::Credential::Token(token) => Some((token.attempt, token.index)),
+                let closed = match lease.credential {
+                    Credential::Token(token) => Some((token.attempt, token.index)),
                     _ => None,
                 };
                 let real = TestClockTimes { delayed: after(delay), since: place, closed, ..TestClockTimes::default() };
-                self.real.insert(lease.task.key, real);
+                self.real.insert(lease.task.0, real);
             }
-            (_, Answer::Rejected(_)) => {}
-            (Call::Complete { lease, .. } | Call::Fail { lease, .. } | Call::Nack { lease, .. }, _) => {
-                self.real.remove(&lease.task.key);
+            (_, Outcome::Rejected(_)) => {}
+            (Op::EndAttempt { lease, end }, _) if !matches!(end, End::Release { .. }) => {
+                self.real.remove(&lease.task.0);
             }
-            (Call::Cancel { task, .. }, Answer::Cancelled) => drop(self.real.remove(&task.key)),
+            (Op::Cancel { task, .. }, Outcome::Cancelled(_)) => drop(self.real.remove(&task.0)),
             _ => {}
         }
         Ok(())
     }
 
     fn granted_in_time(&self, place: u32, t1: u64, grant: &Grant, index: u64) -> Result<(), Finding> {
-        let Some(real) = self.real.get(&grant.task.task.key) else { return Ok(()) };
+        let Some(real) = self.real.get(&grant.task.id.key.0) else { return Ok(()) };
         let (id, until, what) = if t1 < real.expired {
             ("S5", real.expired, "the preceding lease")
         } else if t1 < real.delayed {
@@ -386,7 +380,7 @@ impl Replay<'_> {
         let number = self.history.rows[place as usize].number;
         let what =
             format!("operation {number} was granted a task at {t1} µs, but {what} lasts until at least {until} µs");
-        let finding = Finding::new(id, what).of(grant.task.task).at(self.shard, index);
+        let finding = Finding::new(id, what).of(grant.task.id).at(self.shard, index);
         let finding = if real.since == SERVER_ITSELF { finding } else { finding.by(real.since as usize) };
         Err(finding.by(place as usize))
     }
@@ -405,9 +399,9 @@ fn later(from: u64, delay: u64, drift_ppm: u64) -> u64 {
 }
 
 /// Whether an answer matches the expected one. The model does not know the secret part of tokens.
-fn same(answer: &Answer, expected: &Answer) -> bool {
+fn same(answer: &Outcome, expected: &Outcome) -> bool {
     match (answer, expected) {
-        (Answer::Claimed(answer), Answer::Claimed(expected)) => {
+        (Outcome::Claimed(answer), Outcome::Claimed(expected)) => {
             let same = |(one, other): (&Grant, &Grant)| {
                 let token = |grant: &Grant| (grant.token.attempt, grant.token.index);
                 (&one.task, one.length, token(one)) == (&other.task, other.length, token(other))

@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use queue::{Query, TaskId};
+
 use crate::History;
+use crate::blame::task_of;
 use crate::finding::Finding;
-use crate::history::decode;
 use crate::model::Model;
-use crate::record::{Call, CallbackCall, Task};
+use crate::record::Call;
 
 /// A violation, with the context that is needed to understand it.
 #[derive(Clone, Debug)]
@@ -19,10 +21,10 @@ pub struct Report {
     /// [`RECORDS_MAX`].
     pub records: Vec<String>,
     /// The affected task.
-    pub task: Option<Task>,
+    pub task: Option<TaskId>,
     /// The task's states in the log, up to the violation.
     pub timeline: Vec<String>,
-    /// Faults and notes up to the violation.
+    /// Faults up to the violation.
     pub events: Vec<String>,
     /// The command that repeats the run.
     pub reproduce: String,
@@ -32,8 +34,10 @@ pub struct Report {
 pub const RECORDS_MAX: usize = 30;
 /// Maximum number of task states in a report; the last ones are kept.
 const TIMELINE_MAX: usize = 40;
-/// Maximum number of faults and notes in a report; the last ones are kept.
+/// Maximum number of faults in a report; the last ones are kept.
 const EVENTS_MAX: usize = 20;
+/// Number of bytes that a report shows of a payload or a record.
+const BYTES_SHOWN: usize = 20;
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -47,7 +51,7 @@ impl fmt::Display for Report {
         };
         part(f, "operations around the violation:", &self.records)?;
         part(f, "history of the task:", &self.timeline)?;
-        part(f, "preceding faults and notes:", &self.events)?;
+        part(f, "preceding faults:", &self.events)?;
         writeln!(f, "\nto repeat the run: {}", self.reproduce)
     }
 }
@@ -55,22 +59,28 @@ impl fmt::Display for Report {
 pub(crate) fn report(history: &History, finding: &Finding) -> Report {
     let rows = around(history, finding);
     let to = rows.last().map_or(0, |row| history.rows[*row].t0);
-    let mut events: Vec<_> = history.events.iter().map(|(_, event)| event).filter(|event| event.t <= to).collect();
+    let mut events: Vec<_> = history.faults.iter().filter(|event| event.t <= to).collect();
     events.sort_by_key(|event| event.t);
     let shown = events.len().saturating_sub(EVENTS_MAX);
     Report {
         id: finding.id,
-        what: finding.what.clone(),
-        records: rows.iter().map(|row| line(history, *row)).collect(),
+        what: abridged(&finding.what),
+        records: rows.iter().map(|row| abridged(&format!("{:?}", history.rows[*row].seen))).collect(),
         task: finding.task,
         timeline: finding.task.map(|task| timeline(history, task, finding.at)).unwrap_or_default(),
         events: events[shown..].iter().map(|event| format!("{} µs: {}", event.t, event.what)).collect(),
-        reproduce: history.run().map(|run| run.reproduce.clone()).unwrap_or_default(),
+        reproduce: history.run.as_ref().map(|run| run.reproduce.clone()).unwrap_or_default(),
     }
 }
 
-fn line(history: &History, row: usize) -> String {
-    format!("{:?}", history.op(&history.rows[row]))
+/// Replaces long lists of bytes in debug output, such as payloads, with their beginning as text and their length.
+fn abridged(debug: &str) -> String {
+    let short = |piece: &str| {
+        let (list, rest) = piece.split_once(']')?;
+        let bytes: Vec<u8> = list.split(", ").map(|byte| byte.parse().ok()).collect::<Option<_>>()?;
+        Some(format!("{}… {} bytes]{rest}", bytes.get(..BYTES_SHOWN)?.escape_ascii(), bytes.len()))
+    };
+    debug.split('[').map(|piece| short(piece).unwrap_or_else(|| piece.into())).collect::<Vec<_>>().join("[")
 }
 
 /// Returns the operations that show the violation, then those on its task, then the nearest in time, all sorted by
@@ -86,7 +96,7 @@ fn around(history: &History, finding: &Finding) -> Vec<usize> {
         }
         (None, None) => 0,
     };
-    let on_task = |row: &usize| finding.task.is_some_and(|task| task_of(&history.call(&rows[*row])) == Some(task));
+    let on_task = |row: &usize| finding.task.is_some_and(|task| names(&rows[*row].seen.call, task));
     let mut chosen = finding.rows.clone();
     let mut of_task: Vec<usize> = (0..rows.len()).filter(on_task).collect();
     of_task.sort_by_key(|row| rows[*row].t0.abs_diff(centre));
@@ -109,94 +119,47 @@ fn around(history: &History, finding: &Finding) -> Vec<usize> {
     chosen
 }
 
-/// Returns the task that an operation names.
-fn task_of(call: &Call) -> Option<Task> {
+fn names(call: &Call, task: TaskId) -> bool {
     match call {
-        Call::Extend { lease, .. }
-        | Call::Save { lease, .. }
-        | Call::Log { lease, .. }
-        | Call::Release { lease, .. }
-        | Call::Nack { lease, .. }
-        | Call::Complete { lease, .. }
-        | Call::Fail { lease, .. } => Some(lease.task),
-        Call::Cancel { task, .. } | Call::Read { task, .. } => Some(*task),
-        Call::Redrive(redrive) => Some(redrive.task),
-        Call::Edit(edit) => Some(edit.task),
-        Call::Amend(amend) => Some(amend.task),
-        Call::Create(_)
-        | Call::Claim(_)
-        | Call::Configure(_)
-        | Call::PostponeDeletion(_)
-        | Call::ResetTime
-        | Call::Conserve(_)
-        | Call::SetStorageQuota
-        | Call::AllowPaging
-        | Call::SpreadIfNew { .. }
-        | Call::Mirror(_)
-        | Call::Declare
-        | Call::BesideTasks
-        | Call::ForgetSessions { .. }
-        | Call::Stats { .. }
-        | Call::Pause { .. }
-        | Call::Resume { .. }
-        | Call::SetPolicy { .. }
-        | Call::LimitTenant { .. }
-        | Call::SetQuota { .. }
-        | Call::DeleteQueue { .. }
-        | Call::BulkStart(_)
-        | Call::BulkSetState { .. }
-        | Call::BulkStep(_)
-        | Call::Callback(CallbackCall::Begin | CallbackCall::Adopt)
-        | Call::Schedule(_)
-        | Call::Batch(_)
-        | Call::Deliver { .. }
-        | Call::Confirm { .. }
-        | Call::Operations { .. } => None,
-        Call::Callback(
-            CallbackCall::Retry { task, .. }
-            | CallbackCall::End { task, .. }
-            | CallbackCall::Keep { task, .. }
-            | CallbackCall::Restart { task, .. },
-        ) => Some(*task),
-        Call::Delete(delete) => Some(delete.task),
-        Call::Discard { task, .. } => Some(*task),
+        Call::Write(shard, op) => *shard == task.shard && task_of(&op.op()) == Some(task.key),
+        Call::Read(query, _) => matches!(query, Query::Task { id, .. } if *id == task),
     }
 }
 
 /// Returns the states of a task in the reference model, entry by entry, up to the violation.
-fn timeline(history: &History, task: Task, at: Option<(u16, u64)>) -> Vec<String> {
-    let (Some(run), Some(log)) = (history.run(), history.logs.get(&task.shard)) else { return Vec::new() };
-    let end = at.filter(|(shard, _)| *shard == task.shard).map_or(u64::MAX, |(_, index)| index);
+fn timeline(history: &History, task: TaskId, at: Option<(u16, u64)>) -> Vec<String> {
+    let (Some(run), Some(log)) = (history.run.as_ref(), history.logs.get(&task.shard.0)) else { return Vec::new() };
+    let end = at.filter(|(shard, _)| *shard == task.shard.0).map_or(u64::MAX, |(_, index)| index);
     let mut model = Model::new(task.shard, run);
     let mut lines = Vec::new();
     let mut before = None;
     for (index, entry) in log.entries.range(..=end) {
         let Some(body) = entry.body() else { continue };
         model.begin(*index, body.lease, body.schedule);
-        let mut note = |model: &Model, why: &str| {
-            let now = model.view(task);
+        let mut note = |model: &Model<'_>, why: fmt::Arguments<'_>| {
+            let now = model.view(task.key);
             if now != before {
                 let shown = now.as_ref().map_or("gone".into(), |view| {
                     let state = view.state;
                     let attempts = view.attempts;
                     let most = view.max_attempts;
-                    let held = view.worker.map(|worker| format!(" by {}", history.text(worker))).unwrap_or_default();
+                    let held = view.worker.as_ref().map(|worker| format!(" by {worker}")).unwrap_or_default();
                     let stop = if view.cancel_requested { ", cancellation requested" } else { "" };
                     format!("{state:?}{held}, attempts {attempts} of {most}{stop}")
                 });
+                let why = abridged(&why.to_string());
                 let (lease, schedule) = model.clocks();
                 lines.push(format!(
                     "{}:{index} lease clock {lease}, schedule clock {schedule}: {shown} ({why})",
-                    task.shard
+                    task.shard.0
                 ));
                 before = now;
             }
         };
-        note(&model, "due");
-        for logged in history.logged(&body) {
-            let call: Call = decode(logged.call);
-            model.apply(&call);
-            note(&model, &format!("{call:?}"));
+        note(&model, format_args!("due"));
+        for logged in &body.operations {
+            model.apply(&logged.op.op());
+            note(&model, format_args!("{:?}", logged.op));
         }
     }
     lines.drain(..lines.len().saturating_sub(TIMELINE_MAX));

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use base::map::IdMap;
+use queue::Outcome;
 
 use crate::History;
 use crate::finding::{Finding, Stop};
 use crate::history::{Kind, OutcomeKind, Row};
-use crate::record::{Answer, Call, Consistency, Outcome};
+use crate::record::{Call, Consistency};
 
 pub(crate) fn check(history: &History) -> Result<(), Stop> {
     positions(history)?;
@@ -43,10 +43,7 @@ fn positions(history: &History) -> Result<(), Finding> {
             }
         }
         parts.push(place);
-        if kind == Kind::AtLeast
-            && let Call::Read { level: Consistency::AtLeast(asked), .. }
-            | Call::Stats { level: Consistency::AtLeast(asked), .. }
-            | Call::Operations { level: Consistency::AtLeast(asked), .. } = history.call(row(place))
+        if let Call::Read(_, Consistency::AtLeast(asked)) = row(place).seen.call
             && index < asked
         {
             let what =
@@ -68,16 +65,13 @@ fn positions(history: &History) -> Result<(), Finding> {
 }
 
 fn tokens(history: &History) -> Result<(), Finding> {
-    let mut known: IdMap<u32> = IdMap::default();
+    let mut known = BTreeMap::new();
     for (place, row) in history.rows.iter().enumerate() {
-        if row.kind != Kind::Claim || row.outcome != OutcomeKind::Answered {
-            continue;
-        }
-        let Outcome::Answered { answer: Answer::Claimed(grants), .. } = history.outcome(row) else { continue };
-        for grant in &grants {
+        let Some(Outcome::Claimed(grants)) = row.applied() else { continue };
+        for grant in grants {
             if let Some(before) = known.insert(grant.token.suffix, place as u32) {
                 let what = format!("one lease token names two grants: {:?}", grant.token);
-                return Err(Finding::new("S4", what).by(before as usize).by(place).of(grant.task.task));
+                return Err(Finding::new("S4", what).by(before as usize).by(place).of(grant.task.id));
             }
         }
     }
@@ -90,7 +84,7 @@ fn work(history: &History) -> Result<(), Finding> {
     for pair in work.windows(2) {
         let (one, other) = (&pair[0], &pair[1]);
         if one.task == other.task && one.token != other.token && other.from < one.to {
-            let (first, second) = (history.text(one.worker), history.text(other.worker));
+            let (first, second) = (&one.worker, &other.worker);
             let what =
                 format!("two workers worked on one task: {first} until {} µs, {second} from {} µs", one.to, other.from);
             return Err(Finding::new("S6", what).of(one.task));

@@ -102,7 +102,7 @@ impl World {
             process.running_bulk.remove(&(shard, id));
             return;
         };
-        let plan = self.names.plans[&id].clone();
+        let plan = self.plans[&id].clone();
         let epoch = self.nodes[n].epoch;
         let sharing = if plan.filter.commands.is_some() { 1 } else { self.options.shards as usize };
         let (mut listing, pace) = ahead.search(&plan, &operation, sharing);

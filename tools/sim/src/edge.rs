@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use base::codec::Reader;
 use base::{Millis, Position, ShardId};
-use history::record::{Line, Op, Outcome, Refusal};
+use history::record::{Line, Observation, Received, Refusal};
 use queue::listing::{Listing, Reached};
 use queue::op::{Credential, End, LeaseRef};
-use queue::{Answer, Outcome as QueueOutcome, Payload, Query, TaskView};
+use queue::{Answer, Outcome, Payload, Query, TaskView};
 use replica::{Freshness, Operations, Unavailable, Wait};
 
 use crate::process::{Caller, Control, ReplicaEvent};
@@ -35,7 +35,7 @@ impl World {
         let edge = self.options.propose_timeout_ms + wait;
         let is_impatient = self.healed.is_none() && self.rng.one_in(20);
         let patience = if is_impatient { self.rng.below(edge.max(2)) } else { edge + 10_000 };
-        self.after(patience * 1_000, move |world| world.give_up(number, Outcome::Silent));
+        self.after(patience * 1_000, move |world| world.give_up(number, Received::Silent));
         self.arrive(n, edge * 1_000, move |world| world.on_edge_timeout(number));
         let way = 20 + self.rng.below(200);
         self.arrive(n, way, move |world| world.try_submit(number));
@@ -81,11 +81,11 @@ impl World {
                 let delay = RETRY_DELAY / 2 + self.rng.below(RETRY_DELAY);
                 return self.arrive(n, delay, move |world| world.try_submit(number));
             }
-            Unavailable::NoLeader => Outcome::Refused(Refusal::NoLeader),
-            Unavailable::Overloaded => Outcome::Refused(Refusal::Overloaded),
-            Unavailable::TooStale => Outcome::Refused(Refusal::TooStale),
-            Unavailable::Unknown => Outcome::Unknown,
-            _ => Outcome::Refused(Refusal::Draining),
+            Unavailable::NoLeader => Received::Refused(Refusal::NoLeader),
+            Unavailable::Overloaded => Received::Refused(Refusal::Overloaded),
+            Unavailable::TooStale => Received::Refused(Refusal::TooStale),
+            Unavailable::Unknown => Received::Unknown,
+            _ => Received::Refused(Refusal::Draining),
         };
         self.conclude(number, Err(outcome));
     }
@@ -242,13 +242,13 @@ impl World {
 
     // Payloads.
 
-    fn fetch_payloads(&mut self, n: usize, outcome: &mut QueueOutcome) {
+    fn fetch_payloads(&mut self, n: usize, outcome: &mut Outcome) {
         match outcome {
-            QueueOutcome::Claimed(grants) => grants.iter_mut().for_each(|grant| self.fetch_payload(n, &mut grant.task)),
-            QueueOutcome::Redriven(view)
-            | QueueOutcome::Edited(view)
-            | QueueOutcome::Cancelled(view)
-            | QueueOutcome::CancelRequested(view) => self.fetch_payload(n, view),
+            Outcome::Claimed(grants) => grants.iter_mut().for_each(|grant| self.fetch_payload(n, &mut grant.task)),
+            Outcome::Redriven(view)
+            | Outcome::Edited(view)
+            | Outcome::Cancelled(view)
+            | Outcome::CancelRequested(view) => self.fetch_payload(n, view),
             _ => {}
         }
     }
@@ -265,7 +265,7 @@ impl World {
     fn give_back(&mut self, n: usize, reply: &Reply) {
         let Reply::Applied { position, outcomes } = reply else { return };
         for outcome in outcomes {
-            let QueueOutcome::Claimed(grants) = outcome else { continue };
+            let Outcome::Claimed(grants) = outcome else { continue };
             for queue::outcome::Grant { task, token, .. } in grants {
                 let lease = LeaseRef { tenant: &task.tenant, task: task.id.key, credential: Credential::Token(*token) };
                 self.propose_op(n, position.shard, &lease.end(End::Release { delay: Millis(0) }));
@@ -278,17 +278,17 @@ impl World {
     /// The process of a node has ended, and with it the requests of its clients.
     pub(crate) fn lose_requests_of(&mut self, n: usize) {
         let lost = self.requests.iter().filter(|(_, request)| request.node == n).map(|(number, _)| *number);
-        lost.collect::<Vec<u64>>().into_iter().for_each(|number| self.conclude(number, Err(Outcome::Unknown)));
+        lost.collect::<Vec<u64>>().into_iter().for_each(|number| self.conclude(number, Err(Received::Unknown)));
     }
 
     fn on_edge_timeout(&mut self, number: u64) {
         let Some(request) = self.requests.get(&number) else { return };
-        let outcome = if request.is_submitted { Outcome::Unknown } else { Outcome::Refused(Refusal::NoLeader) };
+        let outcome = if request.is_submitted { Received::Unknown } else { Received::Refused(Refusal::NoLeader) };
         self.give_up(number, outcome);
     }
 
     /// Ends a request without an answer, and tells the node that works on it.
-    fn give_up(&mut self, number: u64, outcome: Outcome) {
+    fn give_up(&mut self, number: u64, outcome: Received) {
         let Some(request) = self.requests.get(&number) else { return };
         let n = request.node;
         let forget = Control::Event(ReplicaEvent::Forget { shard: request.shard, wait: number });
@@ -311,7 +311,7 @@ impl World {
     /// Records the requests that are still in progress at the end of the run. Their results are unknown.
     pub(crate) fn record_open_requests(&mut self) {
         for (number, request) in std::mem::take(&mut self.requests) {
-            self.record_request(number, &request, None, &Err(Outcome::Unknown));
+            self.record_request(number, &request, None, &Err(Received::Unknown));
         }
     }
 
@@ -321,9 +321,8 @@ impl World {
         let session = of.session;
         let node = of.node as u16;
         let t0 = of.begun;
-        let (calls, outcomes) = record::outcomes(&mut self.names, of, response);
-        for (part, (call, outcome)) in calls.into_iter().zip(outcomes).enumerate() {
-            let op = Op { number, part: part as u16, client, session, node, t0, t1, call, outcome };
+        for (part, (call, outcome)) in record::received(of, response).into_iter().enumerate() {
+            let op = Observation { number, part: part as u16, client, session, node, t0, t1, call, outcome };
             self.lines.push(Line::Op(Box::new(op)));
         }
     }

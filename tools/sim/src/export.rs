@@ -6,17 +6,17 @@ use base::codec::Malformed;
 use base::machine::StateMachine;
 use base::rows::{Row, Value};
 use base::{Position, ShardId};
-use history::record::{Export, Line, Run, Task, View};
+use history::record::{Due, Export, KeyBinding, Line, Run};
 use history::{History, Verdict, judge};
 use queue::listing::{Listing, Order, Reached, Search};
 use queue::search::Filter;
-use queue::{Answer, Query, QueueMachine};
+use queue::{Answer, Query, QueueMachine, TaskId, TaskKey};
 use replica::ShardStatus;
 use storage::checkpoint::Checkpoint;
 
 use crate::observed::{Committed, FIRST_ENTRY};
 use crate::process::Control;
-use crate::record::{self, Translate};
+use crate::record;
 use crate::run::{drain, waiting};
 use crate::world::World;
 
@@ -40,8 +40,9 @@ impl World {
             incarnation: self.observed.incarnation.unwrap_or_default().0,
             drift_ppm: self.options.drift_ppm as u32,
             due_per_entry: self.options.due_per_entry as u32,
-            batch_limits: crate::batches::LIMITS.translate(&mut self.names),
-            policy: queue::Policy::default().translate(&mut self.names),
+            batch_limits: crate::batches::LIMITS,
+            policy: queue::Policy::default(),
+            plans: self.plans.clone(),
             operations_min: self.options.operations as u32,
             healed: self.healed,
         }))];
@@ -64,12 +65,11 @@ impl World {
                 lines.extend(self.export(n, shard).map(|export| Line::Export(Box::new(export))));
             }
             for Committed { entry, node, .. } in self.observed.committed(shard) {
-                lines.push(Line::Log(Box::new(record::entry(&mut self.names, *node as u16, shard.0, entry))));
+                lines.push(Line::Log(Box::new(record::entry(*node as u16, shard.0, entry))));
             }
         }
         self.record_open_requests();
-        lines.extend(self.names.all().map(Line::Name));
-        let forced: Vec<Task> = self.clients.forced.iter().map(|id| id.translate(&mut self.names)).collect();
+        let forced = &self.clients.forced;
         let is_forced = |line: &Line| matches!(line, Line::Work(work) if forced.contains(&work.task));
         lines.extend(std::mem::take(&mut self.lines).into_iter().filter(|line| !is_forced(line)));
         let mut history = History::default();
@@ -82,9 +82,9 @@ impl World {
         let is_member = self.group(shard)?.members().contains(&self.nodes[n].directory.id);
         let mut status = self.replica(n)?.status().into_iter();
         let status = status.find(|status| is_member && status.shard == shard && is_saved(status))?;
-        let names = &mut self.names;
+        let incarnation = self.observed.incarnation.unwrap_or_default();
         let directory = &mut self.nodes[n].directory;
-        let mut tasks: Vec<View> = Vec::new();
+        let mut tasks = Vec::new();
         for tenant in 0..self.options.tenants {
             let filter = Filter::of(&format!("t{tenant}").into());
             let order = Order::Created { descending: false };
@@ -94,7 +94,7 @@ impl World {
             while reached != Reached::End {
                 let mut listing = Listing::new(search.clone(), places);
                 reached = directory.read_page(shard, &mut listing, true).1;
-                tasks.extend(listing.found.iter().map(|view| view.translate(names)));
+                tasks.extend(listing.found);
                 places = listing.places;
             }
         }
@@ -106,9 +106,9 @@ impl World {
             let Value::Blob(scope) = reader.value()? else { return Err(Malformed) };
             reader.value()?;
             let since = reader.number()?;
-            let task = Task { shard: shard.0, key: key as u64 };
-            let bound = names.bound(scope.try_into().map_err(|_| Malformed)?, task);
-            keys.extend(bound.filter(|_| now < since + self.options.key_window_ms));
+            let task = TaskId::new(incarnation, shard, TaskKey(key as u64));
+            let bound = KeyBinding { scope: scope.try_into().map_err(|_| Malformed)?, task };
+            keys.extend(Some(bound).filter(|_| now < since + self.options.key_window_ms));
             Ok(())
         };
         self.nodes[n].directory.checkpoint(shard).rows().for_each(table as u8, add).ok()?;
@@ -116,10 +116,8 @@ impl World {
         let (Answer::Queues(queues), _) = machine.query(&Query::Queues) else { return None };
         let all = Query::Operations { tenant: None, running: false };
         let (Answer::Operations(operations), _) = machine.query(&all) else { return None };
-        let callbacks = self.nodes[n].process_mut()?.callbacks(shard).translate(names);
-        let queues = queues.translate(names);
-        let operations = operations.translate(names);
-        let at = record::position(Position { shard, term: status.applied_term, index: status.applied });
+        let callbacks = self.nodes[n].process_mut()?.callbacks(shard).iter().map(Due::from).collect();
+        let at = Position { shard, term: status.applied_term, index: status.applied };
         Some(Export { node: n as u16, at, tasks, keys, queues, operations, callbacks })
     }
 

@@ -12,7 +12,7 @@
 //! 5. `faults` is the nemesis, which speaks the language of [`script`]. `illness` has the faults of nodes that run on.
 //!    `pressure` makes room scarce, and `paging` leaves tasks on disk.
 //! 6. `invariants` compares every step with what `observed` has recorded.
-//! 7. [`run`] performs a run. [`record`] and `export` translate it for the judge, and `restores` restores a backup
+//! 7. [`run`] performs a run. [`record`] and `export` record it for the judge, and `restores` restores a backup
 //!    after it.
 
 mod address;

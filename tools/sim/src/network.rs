@@ -10,7 +10,6 @@ use std::sync::Arc;
 use base::ShardId;
 use base::checksum::crc32c;
 use bytes::Bytes;
-use history::record::Outcome;
 use replica::Message;
 use replica::node::MESSAGES_MAX;
 use replica::transfer::{Piece, Receipt, Received, SnapshotSender};
@@ -267,7 +266,7 @@ impl World {
         let lost: Vec<(u64, usize)> = process.inbox.forwarded.extract_if(.., |_, node| *node == to).collect();
         self.control(from, Control::Event(ReplicaEvent::Unreachable { member }));
         sending.into_iter().for_each(|shard| self.on_snapshot_sent(from, member, shard, false));
-        lost.into_iter().for_each(|(number, _)| self.conclude(number, Err(Outcome::Unknown)));
+        lost.into_iter().for_each(|(number, _)| self.conclude(number, Err(history::record::Received::Unknown)));
     }
 
     /// Breaks a connection later, unless it has broken before.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use base::{Position, ShardId};
-use history::record::{Call, Outcome};
+use history::record::{Call, Received};
 use queue::listing::{Place, Search};
-use queue::{Answer, Outcome as QueueOutcome, Query, TaskView};
+use queue::{Answer, Outcome, Query, TaskView};
 use replica::{Freshness, Operations};
 
 use crate::world::World;
@@ -23,10 +23,10 @@ pub(crate) enum RequestBody {
 }
 
 /// What a client gets for its request: the position that the answer reflects and its content, or why there is none.
-pub(crate) type Response = Result<(Position, ResponseBody), Outcome>;
+pub(crate) type Response = Result<(Position, ResponseBody), Received>;
 
 pub(crate) enum ResponseBody {
-    Applied(Vec<QueueOutcome>),
+    Applied(Vec<Outcome>),
     /// The answer to a query. A task that has ended is in it, too.
     Answer(Answer),
     /// A page of a list, and where the next one begins.

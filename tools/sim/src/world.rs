@@ -9,6 +9,8 @@ use base::ShardId;
 use base::machine::StateMachine;
 use base::rng::{SplitMix, mix, mix_all};
 use consensus::Configuration;
+use queue::bulk::BulkId;
+use queue::bulk::steps::Plan;
 use replica::Members;
 use replica::leadership::RECORDS;
 use storage::checkpoint::MemoryCheckpoint;
@@ -21,7 +23,6 @@ use crate::link::Link;
 use crate::observed::Observations;
 use crate::options::Options;
 use crate::process::{Control, Node, Process, Replica};
-use crate::record::names::Names;
 use crate::request::Request;
 
 /// A run with more events hangs.
@@ -73,7 +74,8 @@ pub struct World {
     pub(crate) requests: BTreeMap<u64, Request>,
     pub(crate) clients: Clients,
     pub(crate) faults: Faults,
-    pub(crate) names: Names,
+    /// Plans of bulk operations. Their requests in the log are not parsed.
+    pub(crate) plans: BTreeMap<BulkId, Plan>,
     pub(crate) lines: Vec<history::record::Line>,
     /// The first violation.
     pub violation: Option<Violation>,
@@ -124,7 +126,7 @@ impl World {
                 wrong_clock: None,
                 jumped: 0,
             },
-            names: Names::default(),
+            plans: BTreeMap::new(),
             lines: Vec::new(),
             violation: None,
             quiet: false,

@@ -30,7 +30,7 @@ pub struct Logs {
 }
 
 /// The log of one attempt.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AttemptLog {
     /// The index of the entry with the claim. Unlike the number of the attempt, it is unique within the task.

@@ -10,7 +10,7 @@ use crate::types::task::TaskView;
 use crate::types::values::Stored;
 
 /// The outcome of an applied operation. Every variant except `Rejected` means success, possibly without a change.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// The task was created.
     Created(Created),

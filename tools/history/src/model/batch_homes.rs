@@ -1,15 +1,17 @@
 //! Where the home of a batch keeps it: in memory, dormant or closed. The limits count the batches in memory.
 
+use queue::batches::{AddTasks, BatchId, BatchLimit, BatchLimits, Report};
+use queue::{Rejection, State};
+
 use super::state::Model;
 use super::state::batch::{Batch, Closing, Edition, Residence};
 use super::state::exchange::reported;
 use super::state::part::{Part, PartState};
-use crate::record::{AddTasks, BatchLimit, BatchLimits, Name, Rejection, Report, State};
 
 /// Time between two pages of a closed batch that leave memory, in ms.
 const PAGE_INTERVAL: u64 = 10;
 
-impl Model {
+impl<'a> Model<'a> {
     /// Moves idle batches and a page of a closed one out of memory, and deletes closed ones whose time is over.
     pub(super) fn tidy_batches(&mut self) {
         if self.edition == Edition::V0_3 {
@@ -19,7 +21,7 @@ impl Model {
         let now = self.schedule;
         self.batches.retain(|_, batch| !matches!(batch.residence, Residence::Closed { until } if until <= now));
         for batch in self.batches.values_mut().filter(|batch| batch.residence == Residence::Resident) {
-            if batch.is_idle() && batch.updated_at + limits.idle_for <= now && is_small(batch, &limits) {
+            if batch.is_idle() && batch.updated_at + limits.idle_for.0 <= now && is_small(batch, &limits) {
                 batch.residence = Residence::Dormant;
             }
         }
@@ -40,14 +42,14 @@ impl Model {
     }
 
     /// Stores a new or dormant batch as resident.
-    pub(super) fn enter_memory(&mut self, batch: Batch) {
+    pub(super) fn enter_memory(&mut self, batch: Batch<'a>) {
         self.arrivals += 1;
         self.batches.insert(batch.id, Batch { residence: Residence::Resident, arrival: self.arrivals, ..batch });
     }
 
-    pub(super) fn close_if_final(&mut self, id: u64) {
+    pub(super) fn close_if_final(&mut self, id: BatchId) {
         let batch = &self.batches[&id];
-        let is_done = |part: &Part| part.has_completed() || (part.has_ended() && !part.exists());
+        let is_done = |part: &Part<'_>| part.has_completed() || (part.has_ended() && !part.exists());
         let is_final = match self.edition {
             Edition::V0_3 => false,
             Edition::V0_4 => batch.sealed && batch.counted().all(is_done),
@@ -59,8 +61,8 @@ impl Model {
     }
 
     /// Whether a callback task or a batch around it may need its results. A small batch always waits for its parent.
-    fn is_needed(&self, batch: &Batch) -> bool {
-        let can_read = |part: &Part| match part.at {
+    fn is_needed(&self, batch: &Batch<'a>) -> bool {
+        let can_read = |part: &Part<'_>| match part.at {
             PartState::Ended(State::Failed | State::Dead) => part.exists() && !batch.waives_callbacks,
             at => at == PartState::Live,
         };
@@ -70,14 +72,14 @@ impl Model {
     }
 
     /// Returns the parent of a batch unless it is closed, and the number of the batch there.
-    fn parent_of(&self, batch: &Batch) -> Option<(&Batch, usize)> {
+    fn parent_of(&self, batch: &Batch<'a>) -> Option<(&Batch<'a>, usize)> {
         let (id, number) = batch.parent?;
         let parent = self.batches.get(&id).filter(|parent| !matches!(parent.residence, Residence::Closed { .. }))?;
         Some((parent, number as usize))
     }
 
     /// Whether a batch around `batch` has a task that reads all results, or can still receive one.
-    fn has_outer_reader(&self, batch: &Batch) -> bool {
+    fn has_outer_reader(&self, batch: &Batch<'a>) -> bool {
         let Some((parent, number)) = self.parent_of(batch) else { return false };
         let scope = parent.parts.get(number).and_then(|part| part.scope);
         parent.residence == Residence::Dormant
@@ -87,8 +89,8 @@ impl Model {
             || self.has_outer_reader(parent)
     }
 
-    fn close(&mut self, id: u64) {
-        let kept_for = self.batch_limits.kept_for;
+    fn close(&mut self, id: BatchId) {
+        let kept_for = self.batch_limits.kept_for.0;
         if self.slice_of_batches <= self.schedule {
             self.slice_of_batches = self.schedule + kept_for / 7;
         }
@@ -97,14 +99,15 @@ impl Model {
         let latest = self.closed_creations.entry(group_of(id)).or_default();
         *latest = batch.created_in.max(*latest);
         // A failed child batch expires by itself.
-        let child = |part: &Part| part.child.filter(|_| batch.cancelled || part.at != PartState::Ended(State::Failed));
-        let pages = batch.parts.chunks(self.batch_limits.step.max(1) as usize);
-        let pages: Vec<Vec<u64>> = pages.map(|page| page.iter().filter_map(child).collect()).collect();
+        let child =
+            |part: &Part<'_>| part.child.filter(|_| batch.cancelled || part.at != PartState::Ended(State::Failed));
+        let pages = batch.parts.chunks(self.batch_limits.step.max(1));
+        let pages: Vec<Vec<BatchId>> = pages.map(|page| page.iter().filter_map(child).collect()).collect();
         let arrival = batch.arrival;
         self.move_last_page(arrival, pages);
     }
 
-    fn move_last_page(&mut self, arrival: u64, mut pages: Vec<Vec<u64>>) {
+    fn move_last_page(&mut self, arrival: u64, mut pages: Vec<Vec<BatchId>>) {
         let children = pages.pop().filter(|_| self.edition == Edition::V0_5).unwrap_or_default();
         for id in children.into_iter().rev() {
             self.exchange.send(reported(Report { id, number: Report::OF_PARENT, ..Report::default() }));
@@ -115,37 +118,37 @@ impl Model {
     }
 
     /// Checks that a new batch does not repeat a closed one.
-    pub(super) fn check_absent(&self, request: &AddTasks) -> Result<(), Rejection> {
-        let may_have_closed = self.closed_creations.get(&group_of(request.id)) > Some(&request.absent_at);
+    pub(super) fn check_absent(&self, request: &AddTasks<'a>) -> Result<(), Rejection> {
+        let may_have_closed = self.closed_creations.get(&group_of(request.id)) > Some(&request.absent_at.0);
         if may_have_closed { Err(Rejection::RecordChanged) } else { Ok(()) }
     }
 
     /// Checks the limits for a resident or new batch that receives `parts`.
-    pub(super) fn check_batch_limits(&self, batch: &Batch, parts: &[Part]) -> Result<(), Rejection> {
+    pub(super) fn check_batch_limits(&self, batch: &Batch<'a>, parts: &[Part<'a>]) -> Result<(), Rejection> {
         let limits = self.batch_limits;
-        let count = |is_it: fn(&Part) -> bool| batch.parts.iter().chain(parts).filter(|part| is_it(part)).count();
-        let bytes: u64 = parts.iter().flat_map(|part| &part.new).map(|new| new.bytes).sum();
+        let count = |is_it: fn(&Part<'_>) -> bool| batch.parts.iter().chain(parts).filter(|part| is_it(part)).count();
+        let bytes: usize = parts.iter().flat_map(|part| &part.new).map(|new| new.bytes()).sum();
         let is_new = batch.requests.is_empty();
         let of_tenant = || self.residents_of(batch.tenant);
         let tenant_tasks = of_tenant().map(|batch| batch.parts.len()).sum::<usize>() + parts.len();
         let [of_batch, tenant_bytes] = self.byte_limits(batch, bytes);
         self.first_reached(&[
-            (count(|part| !part.is_callback()) as u64 > limits.tasks, BatchLimit::Tasks),
+            (count(|part| !part.is_callback()) > limits.tasks, BatchLimit::Tasks),
             of_batch,
-            (count(|part| part.after_all().is_some()) as u64 > limits.after_all, BatchLimit::AfterAll),
-            (is_new && of_tenant().count() as u64 >= limits.tenant_batches, BatchLimit::TenantBatches),
-            (!parts.is_empty() && tenant_tasks as u64 > limits.tenant_tasks, BatchLimit::TenantTasks),
+            (count(|part| part.after_all().is_some()) > limits.after_all, BatchLimit::AfterAll),
+            (is_new && of_tenant().count() >= limits.tenant_batches, BatchLimit::TenantBatches),
+            (!parts.is_empty() && tenant_tasks > limits.tenant_tasks, BatchLimit::TenantTasks),
             tenant_bytes,
         ])
     }
 
     /// Checks the limits for further definitions of this size.
-    pub(super) fn check_batch_bytes(&self, batch: &Batch, bytes: u64) -> Result<(), Rejection> {
+    pub(super) fn check_batch_bytes(&self, batch: &Batch<'a>, bytes: usize) -> Result<(), Rejection> {
         self.first_reached(&self.byte_limits(batch, bytes))
     }
 
-    fn byte_limits(&self, batch: &Batch, bytes: u64) -> [(bool, BatchLimit); 2] {
-        let used: u64 = self.residents_of(batch.tenant).map(|batch| batch.bytes() + batch.held_bytes()).sum();
+    fn byte_limits(&self, batch: &Batch<'a>, bytes: usize) -> [(bool, BatchLimit); 2] {
+        let used: usize = self.residents_of(batch.tenant).map(|batch| batch.bytes() + batch.held_bytes()).sum();
         [
             (batch.bytes() + bytes > self.batch_limits.bytes, BatchLimit::Bytes),
             (bytes > 0 && used + bytes > self.batch_limits.tenant_bytes, BatchLimit::TenantBytes),
@@ -159,12 +162,12 @@ impl Model {
         }
     }
 
-    fn residents_of(&self, tenant: Name) -> impl Iterator<Item = &Batch> {
+    fn residents_of(&self, tenant: &'a str) -> impl Iterator<Item = &Batch<'a>> {
         self.batches.values().filter(move |batch| batch.residence == Residence::Resident && batch.tenant == tenant)
     }
 
-    pub(super) fn wake_batch(&mut self, id: u64, updated_at: u64) -> Result<(), Rejection> {
-        let is_it = |batch: &&Batch| batch.residence == Residence::Dormant && batch.updated_at == updated_at;
+    pub(super) fn wake_batch(&mut self, id: BatchId, updated_at: u64) -> Result<(), Rejection> {
+        let is_it = |batch: &&Batch<'_>| batch.residence == Residence::Dormant && batch.updated_at == updated_at;
         let mut batch = self.batches.get(&id).filter(is_it).ok_or(Rejection::RecordChanged)?.clone();
         batch.updated_at = self.schedule;
         let parked = std::mem::take(&mut batch.parked);
@@ -174,9 +177,9 @@ impl Model {
     }
 
     /// `has_record`: the operation carries the record, which a dormant batch needs.
-    pub(super) fn expire_batch(&mut self, id: u64, updated_at: u64, has_record: bool) -> Result<(), Rejection> {
+    pub(super) fn expire_batch(&mut self, id: BatchId, updated_at: u64, has_record: bool) -> Result<(), Rejection> {
         let batch = self.batches.get(&id).ok_or(Rejection::RecordChanged)?.clone();
-        let is_old = self.edition > Edition::V0_3 && updated_at + self.batch_limits.kept_for <= self.schedule;
+        let is_old = self.edition > Edition::V0_3 && updated_at + self.batch_limits.kept_for.0 <= self.schedule;
         let is_dormant = batch.residence == Residence::Dormant;
         let is_at_hand = batch.residence == Residence::Resident || (is_dormant && has_record);
         let is_unchanged = batch.updated_at == updated_at && batch.is_idle() && batch.parked.is_empty();
@@ -198,11 +201,11 @@ impl Model {
 }
 
 /// Whether the batch can become dormant.
-fn is_small(batch: &Batch, limits: &BatchLimits) -> bool {
+fn is_small(batch: &Batch<'_>, limits: &BatchLimits) -> bool {
     batch.bytes() <= limits.dormant_bytes && batch.tasks() <= limits.dormant_tasks
 }
 
-/// Returns the third byte of a batch's id.
-fn group_of(id: u64) -> u8 {
-    (id >> 16) as u8
+/// Returns the key of a batch in [`Model::closed_creations`].
+fn group_of(id: BatchId) -> u8 {
+    id[2]
 }

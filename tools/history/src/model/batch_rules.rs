@@ -1,14 +1,19 @@
 //! Which tasks of a batch start, which are cancelled, and which callback tasks are due. Each decision examines all
 //! parts, as a server does only after a restart.
 
+use queue::batches::{AddTasks, BatchOp, Held, IfFailed, Report, Standing, When, batch_text};
+use queue::op::Create;
+use queue::options::{BatchPart, TaskMetadata};
+use queue::{Op, State};
+
 use super::state::batch::{Batch, Edition};
 use super::state::exchange::{cancellation, reported, to_home};
-use super::state::part::{Part, PartState, Standing, WHEN_DIED, WHEN_ENDED, WHEN_SUCCEEDED};
-use crate::record::{AddTasks, BatchCall, Call, Create, Held, IfFailed, OptionValues, Options, Report, State};
+use super::state::part::{Part, PartState};
+use crate::modelled::modelled_options;
 
-impl Batch {
+impl<'a> Batch<'a> {
     /// Adds the new parts of a request, and decides on them.
-    pub(super) fn grow(&mut self, request: &AddTasks, parts: Vec<Part>) {
+    pub(super) fn grow(&mut self, request: &AddTasks<'a>, parts: Vec<Part<'a>>) {
         if self.edition == Edition::V0_3 || request.is_new || !parts.is_empty() {
             self.requests.insert(request.key, request.body);
         }
@@ -61,7 +66,7 @@ impl Batch {
         self.died |= has_died;
         if reruns {
             self.follow_report(number, had_ended);
-            let callback = self.parts.iter().position(|part| part.when() == Some(WHEN_DIED) && part.waits());
+            let callback = self.parts.iter().position(|part| part.when() == Some(When::Died) && part.waits());
             if let Some(callback) = callback.filter(|_| has_died) {
                 self.start(callback);
             }
@@ -73,7 +78,7 @@ impl Batch {
     pub(super) fn hold(&mut self, held: &Held) {
         let number = held.number as usize;
         if self.parts.get(number).is_some_and(Part::is_expected) {
-            self.parts[number].at = PartState::Held(held.bytes);
+            self.parts[number].at = PartState::Held(held.bytes as usize);
             if self.is_unwanted(number) {
                 self.cancel_part(number);
             }
@@ -95,10 +100,10 @@ impl Batch {
             let Some(when) = self.parts[number].when() else { continue };
             self.review_callback(number);
             let is_due = match when {
-                WHEN_ENDED => self.ending().is_some(),
-                WHEN_SUCCEEDED if self.edition > Edition::V0_3 => self.ending() == Some(State::Completed),
-                WHEN_SUCCEEDED => self.sealed && self.counted().all(Part::has_completed),
-                _ => self.died,
+                When::Ended => self.ending().is_some(),
+                When::Succeeded if self.edition > Edition::V0_3 => self.ending() == Some(State::Completed),
+                When::Succeeded => self.sealed && self.counted().all(Part::has_completed),
+                When::Died => self.died,
             };
             if is_due && self.parts[number].waits() {
                 self.start(number);
@@ -123,7 +128,7 @@ impl Batch {
     }
 
     /// Returns the state that the dependencies of a task demand.
-    fn verdict(&self, part: &Part) -> PartState {
+    fn verdict(&self, part: &Part<'a>) -> PartState {
         let mut on = part.on.clone();
         on.retain(|(on, _)| part.standing != Standing::Skipped || self.parts[*on].standing != Standing::Superseded);
         let named = || on.iter().map(|(on, if_failed)| (&self.parts[*on], *if_failed));
@@ -176,14 +181,17 @@ impl Batch {
         let part = &mut self.parts[number];
         part.at = PartState::Started;
         let new = part.new.as_ref().expect("only tasks start");
-        let options = Options::of(OptionValues {
-            part: Some((self.id, number as u32)),
+        let batch = BatchPart {
+            id: batch_text(&self.id).into(),
+            number: number as u32,
             run: part.run,
             revision: part.revision,
             waits_for_room: reruns && !part.is_callback(),
-            ..new.task.options.values()
-        });
-        self.messages.push((new.shard, Call::Create(Create { options, ..new.task.clone() })));
+            ..BatchPart::default()
+        };
+        let options =
+            TaskMetadata { batch: Some(batch.into()), ..modelled_options(new.task.options.as_deref()) }.stored();
+        self.messages.push((new.shard, Op::Create(Create { options, ..new.task.clone() })));
     }
 
     pub(super) fn cancel_part(&mut self, number: usize) {
@@ -194,8 +202,8 @@ impl Batch {
             PartState::Held(_) => {
                 part.at = PartState::Started;
                 let shard = part.new.as_ref().expect("only tasks are held").shard;
-                let withdraw = BatchCall::Withdraw { id: self.id, number: number as u32 };
-                self.messages.push((shard, Call::Batch(Box::new(withdraw))));
+                let withdraw = BatchOp::Withdraw { id: self.id, number: number as u32 };
+                self.messages.push((shard, Op::Batch(withdraw)));
             }
             PartState::Started | PartState::Ended(State::Completed) => {}
             PartState::Ended(_) if self.edition == Edition::V0_3 => {}
@@ -210,7 +218,7 @@ impl Batch {
             (None, Some(id)) if self.edition == Edition::V0_5 => {
                 reported(Report { id, number: Report::OF_PARENT, state: Some(State::Cancelled), ..Report::default() })
             }
-            (None, Some(id)) => to_home(id, BatchCall::Cancel { tenant, id }),
+            (None, Some(id)) => to_home(id, BatchOp::Cancel { tenant, id }),
             (None, None) => return,
         };
         self.messages.push(message);

@@ -1,34 +1,37 @@
 //! Which tasks of a batch run again, and which no longer count. Only the rules of version 0.5 have this.
 
+use queue::batches::{BatchId, IfFailed, PartRun, Rerun, Standing, When};
+use queue::{Op, Rejection, State};
+
 use super::state::Model;
 use super::state::batch::Batch;
-use super::state::part::{Part, PartState, Standing, WHEN_DIED};
-use crate::record::{IfFailed, Name, Rejection, Rerun, State};
+use super::state::part::{Part, PartState};
+use crate::record::Encoded;
 
-impl Model {
-    pub(super) fn rerun(&mut self, rerun: &Rerun) -> Result<(), Rejection> {
+impl<'a> Model<'a> {
+    pub(super) fn rerun(&mut self, rerun: &Rerun<'a>) -> Result<(), Rejection> {
         let batch = self.resident(rerun.tenant, rerun.id)?.ok_or(Rejection::NoBatch)?;
         let started = |number: u32| {
             let task = batch.parts.get(number as usize).filter(|part| !part.is_callback() && part.child.is_none());
             task.filter(|part| !part.waits() && part.standing != Standing::Superseded)
         };
         let definitions: Vec<_> = rerun.definitions.iter().filter(|(number, ..)| started(*number).is_some()).collect();
-        let can_run = |(from, run): (u32, u32)| {
+        let can_run = |PartRun { number: from, run }| {
             let is_given = definitions.iter().any(|(number, ..)| *number == from);
             started(from).is_some_and(|part| part.run == run && part.has_ended() && (is_given || part.is_kept))
         };
         if batch.is_settled() || !rerun.from.is_none_or(can_run) {
             return Err(Rejection::RecordChanged);
         }
-        self.check_batch_bytes(batch, definitions.iter().map(|(.., bytes)| *bytes).sum())?;
+        let sizes = definitions.iter().map(|(_, task)| Encoded::of(&Op::Create(task.clone())).0.len());
+        self.check_batch_bytes(batch, sizes.sum())?;
         self.change_batch(rerun.id, |batch| {
-            for (number, task, bytes) in definitions {
+            for (number, task) in definitions {
                 let part = &mut batch.parts[*number as usize];
                 part.is_kept = true;
-                let new = part.new.as_mut().expect("it is a task");
-                (new.task, new.bytes) = (task.clone(), *bytes);
+                part.new.as_mut().expect("it is a task").task = task.clone();
             }
-            if let Some((number, _)) = rerun.from {
+            if let Some(PartRun { number, .. }) = rerun.from {
                 batch.outdate(number as usize);
                 batch.proceed();
             }
@@ -36,9 +39,10 @@ impl Model {
         Ok(())
     }
 
-    pub(super) fn skip(&mut self, tenant: Name, id: u64, number: usize) -> Result<(), Rejection> {
+    pub(super) fn skip(&mut self, tenant: &'a str, id: BatchId, number: usize) -> Result<(), Rejection> {
         let batch = self.resident(tenant, id)?.ok_or(Rejection::NoBatch)?;
-        let is_stuck = |part: &Part| matches!(part.at, PartState::Waiting | PartState::Held(_)) || part.has_failed();
+        let is_stuck =
+            |part: &Part<'_>| matches!(part.at, PartState::Waiting | PartState::Held(_)) || part.has_failed();
         let part = batch.parts.get(number).filter(|part| !part.is_callback() && !part.is_left_out());
         if batch.is_settled() || !part.is_some_and(is_stuck) {
             return Err(Rejection::RecordChanged);
@@ -55,17 +59,17 @@ impl Model {
     }
 }
 
-impl Batch {
+impl<'a> Batch<'a> {
     /// Records on what a waiting part starts. The batch keeps its definition if that can change without a rerun.
     pub(super) fn note_start(&mut self, number: usize) {
         let part = &self.parts[number];
         // A later attempt of its parent task can extend a child batch.
         let is_child = self.parent.is_some();
-        let can_change = |other: &Part| other.is_kept || other.has_failed();
+        let can_change = |other: &Part<'_>| other.is_kept || other.has_failed();
         let any_can_change =
             is_child || self.counted().any(|other| other.is_kept) || !self.awaited().all(Part::has_completed);
         let is_kept = match part.when() {
-            Some(WHEN_DIED) => false,
+            Some(When::Died) => false,
             Some(_) => is_child || !self.is_settled(),
             None if part.after_all().is_some() && any_can_change => true,
             None => part.on.iter().any(|(on, _)| can_change(&self.parts[*on])),
@@ -153,7 +157,7 @@ impl Batch {
         });
     }
 
-    pub(super) fn outdate_finals(&mut self, is_affected: impl Fn(&Part) -> bool) {
+    pub(super) fn outdate_finals(&mut self, is_affected: impl Fn(&Part<'a>) -> bool) {
         for number in 0..self.parts.len() {
             let part = &self.parts[number];
             if part.after_all().is_some() && part.relies_on_inputs() && is_affected(part) {

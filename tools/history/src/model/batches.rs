@@ -2,96 +2,113 @@
 
 use std::collections::BTreeMap;
 
+use base::ShardId;
+use queue::batches::{AddTasks, BatchId, BatchOp, Counts, Held, IfFailed, NewPart, Report};
+use queue::options::BatchPart;
+use queue::outbox::Delivery;
+use queue::{Op, Outcome, Rejection, State};
+
 use super::state::Model;
 use super::state::batch::{Batch, Edition, Residence};
-use super::state::exchange::{cancellation, home_of, last, reported};
+use super::state::exchange::{batch_of, cancellation, home_of, last, reported};
 use super::state::part::PartState;
-use crate::record::{
-    AddTasks, Answer, BatchCall, BatchState, Call, Held, IfFailed, Name, NewPart, OptionValues, Rejection, Report,
-    State,
-};
+use crate::modelled::Modelled;
+use crate::record::{Encoded, decode};
 
-impl Model {
+/// The state of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchStatus {
+    /// Whether tasks can no longer be added.
+    pub sealed: bool,
+    /// Whether it was cancelled.
+    pub cancelled: bool,
+    /// Number of callback tasks that have started.
+    pub called: u64,
+    /// Number of tasks in each state.
+    pub counts: Counts,
+}
+
+impl<'a> Model<'a> {
     /// Returns the state of a batch.
-    pub fn batch(&self, id: u64) -> Option<BatchState> {
+    pub fn batch(&self, id: BatchId) -> Option<BatchStatus> {
         let batch = self.batches.get(&id)?;
         let count = |is_it: fn(PartState) -> bool| batch.counted().filter(|part| is_it(part.at)).count() as u64;
-        let counts = [
-            count(|at| matches!(at, PartState::Waiting | PartState::Held(_))),
-            count(|at| matches!(at, PartState::Started | PartState::Live)),
-            count(|at| at == PartState::Ended(State::Completed)),
-            count(|at| at == PartState::Ended(State::Failed)),
-            count(|at| at == PartState::Ended(State::Dead)),
-            count(|at| at == PartState::Ended(State::Cancelled)),
-        ];
+        let counts = Counts {
+            waiting: count(|at| matches!(at, PartState::Waiting | PartState::Held(_))),
+            active: count(|at| matches!(at, PartState::Started | PartState::Live)),
+            completed: count(|at| at == PartState::Ended(State::Completed)),
+            failed: count(|at| at == PartState::Ended(State::Failed)),
+            dead: count(|at| at == PartState::Ended(State::Dead)),
+            cancelled: count(|at| at == PartState::Ended(State::Cancelled)),
+        };
         let called = batch.parts.iter().filter(|part| part.is_callback() && !part.waits()).count() as u64;
-        Some(BatchState { id, sealed: batch.sealed, cancelled: batch.cancelled, called, counts })
+        Some(BatchStatus { sealed: batch.sealed, cancelled: batch.cancelled, called, counts })
     }
 
     /// Returns a batch that must change without a further request, under the rules of version 0.5.
-    pub fn busy_batch(&self) -> Option<u64> {
+    pub fn busy_batch(&self) -> Option<BatchId> {
         self.batches.values().find(|batch| batch.edition == Edition::V0_5 && !batch.is_idle()).map(|batch| batch.id)
     }
 
     /// Returns the sent operations that are not confirmed, by receiver and number.
-    pub fn unconfirmed(&self) -> impl Iterator<Item = ((u16, u64), &Call)> {
-        let confirmed = |shard: u16| self.exchange.confirmed.get(&shard).copied().unwrap_or_default();
-        let sent = self.exchange.sent.iter().map(|(place, call)| (*place, call));
+    pub fn unconfirmed(&self) -> impl Iterator<Item = ((ShardId, u64), &Encoded)> {
+        let confirmed = |shard: ShardId| self.exchange.confirmed.get(&shard).copied().unwrap_or_default();
+        let sent = self.exchange.sent.iter().map(|(place, op)| (*place, op));
         sent.filter(move |((shard, number), _)| *number > confirmed(*shard))
     }
 
     /// Checks that this shard has received what another one has sent, and nothing else. `all`: nothing is under way any
     /// more.
-    pub fn misses(&self, sender: &Model, all: bool) -> Option<String> {
-        let of = |exchange: &BTreeMap<(u16, u64), Call>, shard: u16| -> Vec<Call> {
-            exchange.range((shard, 0)..=(shard, u64::MAX)).map(|(_, call)| call.clone()).collect()
+    pub fn misses(&self, sender: &Model<'a>, all: bool) -> Option<String> {
+        let of = |exchange: &BTreeMap<(ShardId, u64), Encoded>, shard: ShardId| -> Vec<Encoded> {
+            exchange.range((shard, 0)..=(shard, u64::MAX)).map(|(_, op)| op.clone()).collect()
         };
         let sent = of(&sender.exchange.sent, self.shard);
         let received = of(&self.exchange.received, sender.shard);
         let differs =
             (0..received.len().max(if all { sent.len() } else { 0 })).find(|n| sent.get(*n) != received.get(*n))?;
-        let from = sender.shard;
-        let to = self.shard;
+        let from = sender.shard.0;
+        let to = self.shard.0;
         let number = differs + 1;
         let sent = sent.get(differs);
         let received = received.get(differs);
         Some(format!("operation {number} from shard {from} to shard {to} is {received:?}, expected {sent:?}"))
     }
 
-    pub(super) fn batch_call(&mut self, call: &BatchCall) -> Result<Answer, Rejection> {
-        match call {
-            BatchCall::Add(AddTasks { recognition: Some(_), .. })
-            | BatchCall::Held(_)
-            | BatchCall::Rerun(_)
-            | BatchCall::Skip { .. }
+    pub(super) fn apply_batch_op(&mut self, op: &BatchOp<'a>) -> Result<Outcome, Rejection> {
+        match op {
+            BatchOp::Add(AddTasks { recognition: Some(_), .. })
+            | BatchOp::Held(_)
+            | BatchOp::Rerun(_)
+            | BatchOp::Skip { .. }
                 if self.edition < Edition::V0_5 =>
             {
                 return Err(Rejection::RecordChanged);
             }
-            BatchCall::Add(request) => return self.add_tasks(request),
-            BatchCall::Cancel { tenant, id } => {
-                if !self.resident(*tenant, *id)?.ok_or(Rejection::NoBatch)?.cancelled || self.edition > Edition::V0_3 {
+            BatchOp::Add(request) => return self.add_tasks(request),
+            BatchOp::Cancel { tenant, id } => {
+                if !self.resident(tenant, *id)?.ok_or(Rejection::NoBatch)?.cancelled || self.edition > Edition::V0_3 {
                     self.change_batch(*id, Batch::cancel);
                 }
             }
-            BatchCall::Report(report) => self.hear(report),
-            BatchCall::Adopt => self.adopt(),
-            BatchCall::Wake { id, updated_at } => self.wake_batch(*id, *updated_at)?,
-            BatchCall::Expire { id, updated_at, has_record } => self.expire_batch(*id, *updated_at, *has_record)?,
-            BatchCall::AdoptReruns => {
+            BatchOp::Report(report) => self.hear(report),
+            BatchOp::Adopt => self.adopt(),
+            BatchOp::Wake { id, updated_at, .. } => self.wake_batch(*id, updated_at.0)?,
+            BatchOp::Expire { id, updated_at, record } => self.expire_batch(*id, updated_at.0, !record.is_empty())?,
+            BatchOp::AdoptReruns => {
                 self.adopt();
                 self.edition = Edition::V0_5;
             }
-            BatchCall::Held(held) => self.hear_held(held),
-            BatchCall::Withdraw { id, number } => self.withdraw(*id, *number),
-            BatchCall::Rerun(rerun) => self.rerun(rerun)?,
-            BatchCall::Skip { tenant, id, number } => self.skip(*tenant, *id, *number as usize)?,
+            BatchOp::Held(held) => self.hear_held(held),
+            BatchOp::Withdraw { id, number } => self.withdraw(*id, *number),
+            BatchOp::Rerun(rerun) => self.rerun(rerun)?,
+            BatchOp::Skip { tenant, id, number } => self.skip(tenant, *id, *number as usize)?,
         }
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 
     /// Returns a batch that a request can change. `None`: it is closed or does not exist.
-    pub(super) fn resident(&self, tenant: Name, id: u64) -> Result<Option<&Batch>, Rejection> {
+    pub(super) fn resident(&self, tenant: &'a str, id: BatchId) -> Result<Option<&Batch<'a>>, Rejection> {
         match self.batches.get(&id) {
             Some(batch) if batch.residence == Residence::Dormant => Err(Rejection::BatchDormant),
             Some(batch) if batch.residence == Residence::Resident && batch.tenant != tenant => Err(Rejection::NoBatch),
@@ -99,9 +116,10 @@ impl Model {
         }
     }
 
-    fn add_tasks(&mut self, request: &AddTasks) -> Result<Answer, Rejection> {
-        let is_extended =
-            |new: &NewPart| new.after_all.is_some() || new.depends_on.iter().any(|(_, how)| *how != IfFailed::Wait);
+    fn add_tasks(&mut self, request: &AddTasks<'a>) -> Result<Outcome, Rejection> {
+        let is_extended = |new: &NewPart<'_>| {
+            new.after_all.is_some() || new.depends_on.iter().any(|on| on.if_failed != IfFailed::Wait)
+        };
         if self.edition == Edition::V0_3 && (request.parent.is_some() || request.tasks.iter().any(is_extended)) {
             return Err(Rejection::RecordChanged);
         }
@@ -112,8 +130,8 @@ impl Model {
         match known {
             None if !request.is_new => return Err(Rejection::NoBatch),
             None => self.check_absent(request)?,
-            Some(batch) if batch.knows(request)? || request.is_new => return Ok(Answer::Done),
-            Some(batch) if batch.sealed && request.is_sealed && request.tasks.is_empty() => return Ok(Answer::Done),
+            Some(batch) if batch.knows(request)? || request.is_new => return Ok(Outcome::Done),
+            Some(batch) if batch.sealed && request.is_sealed && request.tasks.is_empty() => return Ok(Outcome::Done),
             Some(batch) if batch.sealed => return Err(Rejection::BatchSealed),
             Some(_) => {}
         }
@@ -125,14 +143,14 @@ impl Model {
             self.enter_memory(new);
         }
         self.change_batch(request.id, |batch| batch.grow(request, parts));
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 
     /// At the start of an entry, the batch that has been behind longest takes a step, unless the outbox is long.
     pub(super) fn take_step(&mut self) {
         let behind = self.batches.iter().filter(|(_, batch)| batch.behind);
-        let first = behind.min_by_key(|(id, batch)| (batch.updated_at, id.swap_bytes())).map(|(id, _)| *id);
-        if let Some(id) = first.filter(|_| (self.unconfirmed().count() as u64) < self.batch_limits.step) {
+        let first = behind.min_by_key(|(id, batch)| (batch.updated_at, **id)).map(|(id, _)| *id);
+        if let Some(id) = first.filter(|_| self.unconfirmed().count() < self.batch_limits.step) {
             self.change_batch(id, |batch| {
                 batch.behind = false;
                 batch.proceed();
@@ -141,10 +159,10 @@ impl Model {
     }
 
     /// Changes a batch, sends what follows, and closes it if it can.
-    pub(super) fn change_batch(&mut self, id: u64, change: impl FnOnce(&mut Batch)) {
+    pub(super) fn change_batch(&mut self, id: BatchId, change: impl FnOnce(&mut Batch<'a>)) {
         let batch = self.batches.get_mut(&id).expect("the batch exists");
         (batch.edition, batch.updated_at) = (self.edition, self.schedule);
-        batch.step = if self.edition == Edition::V0_3 { u64::MAX } else { self.batch_limits.step };
+        batch.step = if self.edition == Edition::V0_3 { usize::MAX } else { self.batch_limits.step };
         let before = (batch.ending(), batch.run);
         change(batch);
         let (state, run) = (batch.ending(), batch.run);
@@ -161,8 +179,8 @@ impl Model {
     pub(super) fn hear(&mut self, report: &Report) {
         let batch = match self.batches.get_mut(&report.id) {
             Some(batch) if batch.residence == Residence::Resident => batch,
-            Some(batch) if batch.residence == Residence::Dormant => return batch.parked.push(*report),
-            _ => return self.cancel_stray(report.tenant, report),
+            Some(batch) if batch.residence == Residence::Dormant => return batch.parked.push(report.clone()),
+            _ => return self.cancel_stray(report.tenant.as_deref(), report),
         };
         if self.edition == Edition::V0_5 && report.number == Report::OF_PARENT {
             let cancels = report.state.is_some() && !batch.cancelled;
@@ -176,7 +194,7 @@ impl Model {
     }
 
     /// Cancels a task that is live although its batch no longer counts it.
-    fn cancel_stray(&mut self, tenant: Option<Name>, report: &Report) {
+    fn cancel_stray(&mut self, tenant: Option<&str>, report: &Report) {
         if let (Edition::V0_5, Some(tenant), Some(task), None) = (self.edition, tenant, report.task, report.state) {
             self.exchange.send(cancellation(tenant, task));
         }
@@ -190,16 +208,16 @@ impl Model {
 
     /// A task has ended in `state`, or was redriven: its batch must learn about it.
     pub(super) fn tell_batch(&mut self, key: u64, state: Option<State>) {
-        let options = self.tasks[&key].options.values();
-        let tenant = (options.waits_for_room && state.is_none()).then_some(self.tasks[&key].tenant);
+        let Some(part) = self.tasks[&key].options.batch.clone() else { return };
+        let tenant = (part.waits_for_room && state.is_none()).then(|| self.tasks[&key].tenant.into());
         let report = Report { task: Some(self.task(key)), state, tenant, ..Report::default() };
-        self.report_part(&options, report);
+        self.report_part(&part, report);
     }
 
-    /// Passes a report to the batch of the task with these options, if it has one.
-    pub(super) fn report_part(&mut self, options: &OptionValues, report: Report) {
-        let Some((id, number)) = options.part else { return };
-        let report = Report { id, number, run: options.run, revision: options.revision, ..report };
+    /// Passes a report to the batch of a task.
+    pub(super) fn report_part(&mut self, part: &BatchPart, report: Report) {
+        let id = batch_of(part);
+        let report = Report { id, number: part.number, run: part.run, revision: part.revision, ..report };
         if home_of(id) == self.shard {
             self.hear(&report);
         } else {
@@ -208,25 +226,21 @@ impl Model {
     }
 
     /// Applies operations from another shard, except those that have arrived before.
-    pub(super) fn deliver(
-        &mut self,
-        from: u16,
-        first: u64,
-        items: &[Call],
-        sizes: &[u64],
-    ) -> Result<Answer, Rejection> {
+    pub(super) fn deliver(&mut self, delivery: &Delivery<'a>) -> Result<Outcome, Rejection> {
+        let Delivery { from, first, .. } = *delivery;
         let last = last(&self.exchange.received, from);
         if first > last + 1 {
             return Err(Rejection::RecordChanged);
         }
-        for (place, item) in items.iter().enumerate().skip((last + 1 - first) as usize) {
-            self.exchange.received.insert((from, first + place as u64), item.clone());
+        for (place, bytes) in delivery.operations.iter().enumerate().skip((last + 1 - first) as usize) {
+            let item = &decode(bytes).modelled();
+            self.exchange.received.insert((from, first + place as u64), Encoded::of(item));
             match item {
-                Call::Create(create) => self.receive(create, sizes.get(place).copied().unwrap_or_default()),
+                Op::Create(create) => self.receive(create, bytes.len() as u32),
                 // The sender does not learn about a rejection.
                 _ => drop(self.apply_one(item)),
             }
         }
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 }

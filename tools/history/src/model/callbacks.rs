@@ -1,12 +1,15 @@
 //! Callbacks: which results of tasks a server must still deliver.
 
+use queue::webhooks::{CallbackEnd, CallbackOp};
+use queue::{Outcome, Rejection, State};
+
 use super::state::{Callback, Model, Stage};
-use crate::record::{Answer, CallbackCall, Digest, Due, Rejection, State};
+use crate::record::Due;
 
 /// How long a failed callback with a record is kept, in milliseconds.
 const FAILED_KEPT_FOR: u64 = 7 * 24 * 3_600_000;
 
-impl Model {
+impl<'a> Model<'a> {
     /// Returns the callbacks in the order of their tasks. The failed ones remain until their task is deleted.
     pub fn callbacks(&self) -> impl Iterator<Item = Due> {
         self.callbacks.iter().flatten().map(|((key, ending), callback)| Due {
@@ -19,14 +22,14 @@ impl Model {
     /// A task with a webhook has ended: its callback is due.
     pub(super) fn promise(&mut self, key: u64) {
         let item = &self.tasks[&key];
-        if let Some(callbacks) = self.callbacks.as_mut().filter(|_| item.webhook != Digest::EMPTY) {
+        if let Some(callbacks) = self.callbacks.as_mut().filter(|_| !item.webhook.is_empty()) {
             callbacks.insert((key, item.endings + 1), Callback { tries: Some(0), has_record: false, expires: None });
         }
     }
 
     /// An ended task returns to its queue. Its next end is another one for the receiver of callbacks.
     pub(super) fn count_ending(&mut self, key: u64) {
-        let is_counted = self.callbacks.is_some() && self.tasks[&key].webhook != Digest::EMPTY;
+        let is_counted = self.callbacks.is_some() && !self.tasks[&key].webhook.is_empty();
         let id = (key, self.tasks[&key].endings + 1);
         if let Some(callback) = self.callbacks.as_mut().and_then(|callbacks| callbacks.get_mut(&id)) {
             callback.has_record |= is_counted && callback.tries.is_some();
@@ -62,31 +65,32 @@ impl Model {
         }
     }
 
-    pub(super) fn callback(&mut self, call: &CallbackCall) -> Result<Answer, Rejection> {
-        let id = match call {
-            CallbackCall::Begin | CallbackCall::Adopt => {
+    pub(super) fn callback(&mut self, op: &CallbackOp<'a>) -> Result<Outcome, Rejection> {
+        let id = match op {
+            CallbackOp::Begin | CallbackOp::Adopt => {
                 self.callbacks.get_or_insert_default();
-                self.keeps_callbacks |= *call == CallbackCall::Adopt;
-                return Ok(Answer::Done);
+                self.keeps_callbacks |= *op == CallbackOp::Adopt;
+                return Ok(Outcome::Done);
             }
-            CallbackCall::Retry { task, ending, .. }
-            | CallbackCall::End { task, ending, .. }
-            | CallbackCall::Keep { task, ending }
-            | CallbackCall::Restart { task, ending } => (task.key, *ending),
+            CallbackOp::Retry { id, .. }
+            | CallbackOp::End(CallbackEnd { id, .. })
+            | CallbackOp::Keep { id, .. }
+            | CallbackOp::Restart(id) => (id.task.0, id.ending),
+            CallbackOp::Resend(_) => panic!("the model does not repeat callbacks"),
         };
         let callbacks = self.callbacks.as_mut().ok_or(Rejection::NoCallback)?;
         let callback = callbacks.get_mut(&id).ok_or(Rejection::NoCallback)?;
-        match (call, callback.tries) {
-            (CallbackCall::Restart { .. }, _) => (callback.tries, callback.expires) = (Some(0), None),
+        match (op, callback.tries) {
+            (CallbackOp::Restart(_), _) => (callback.tries, callback.expires) = (Some(0), None),
             (_, None) => return Err(Rejection::NoCallback),
-            (CallbackCall::Retry { tries: known, .. }, Some(tries)) if *known == tries => {
+            (CallbackOp::Retry { tries: known, .. }, Some(tries)) if *known == tries => {
                 callback.tries = Some(tries + 1);
             }
-            (CallbackCall::Retry { .. }, _) => return Err(Rejection::RecordChanged),
-            (CallbackCall::Keep { .. }, _) => callback.has_record = true,
-            (CallbackCall::End { delivered, ended_at, .. }, _) => {
+            (CallbackOp::Retry { .. }, _) => return Err(Rejection::RecordChanged),
+            (CallbackOp::Keep { .. }, _) => callback.has_record = true,
+            (CallbackOp::End(end), _) => {
                 match self.tasks.get(&id.0).map(|item| &item.stage) {
-                    Some(Stage::Ended { state, at, .. }) if *state != State::Completed && at != ended_at => {
+                    Some(Stage::Ended { state, at, .. }) if *state != State::Completed && *at != end.ended_at.0 => {
                         return Err(Rejection::RecordChanged);
                     }
                     _ => {}
@@ -94,12 +98,12 @@ impl Model {
                 let has_record = callback.has_record && self.keeps_callbacks;
                 let expires = has_record.then_some(self.lease + FAILED_KEPT_FOR);
                 *callback = Callback { tries: None, has_record, expires };
-                if *delivered {
+                if end.is_delivered {
                     callbacks.remove(&id);
                 }
             }
-            (CallbackCall::Begin | CallbackCall::Adopt, _) => {}
+            (CallbackOp::Begin | CallbackOp::Adopt | CallbackOp::Resend(_), _) => {}
         }
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 }

@@ -1,30 +1,33 @@
 //! The tasks and child batches that a running task adds, and which of them an earlier request has added.
 
+use queue::batches::{AddTasks, Addition, BatchId, BatchLimit, ChildMatch, Identity, Parent, Recognition, Standing};
+use queue::{Outcome, Rejection};
+
 use super::state::Model;
 use super::state::batch::{Batch, Edition, Residence};
-use super::state::part::{Part, PartState, Recognised, Scope, Standing};
-use crate::record::{AddTasks, Answer, BatchLimit, Identity, Recognition, Rejection};
+use super::state::part::{Part, PartState, Recognised, Scope};
 
 /// Maximum number of child batches whose tasks are compared with those of a request.
 const COMPARED_MAX: usize = 4;
 
 /// A child batch that may be the one in a request.
 struct Candidate {
-    id: u64,
+    id: BatchId,
     number: usize,
     known: Recognised,
     /// The same key, with the content and the attempt of the request.
     asked: Recognised,
 }
 
-impl Model {
-    /// Applies the request of the running task `number` of the batch `id`.
-    pub(super) fn add_children(&mut self, request: &AddTasks, (id, number): (u64, u32)) -> Result<Answer, Rejection> {
+impl<'a> Model<'a> {
+    /// Applies the request of a running task.
+    pub(super) fn add_children(&mut self, request: &AddTasks<'a>, parent: Parent) -> Result<Outcome, Rejection> {
+        let Parent { batch: id, number } = parent;
         self.resident(request.tenant, id)?.ok_or(Rejection::NoBatch)?;
         if let Some(answer) = self.answer_repeat(request, id)? {
             return Ok(answer);
         }
-        let (batch, recognition) = (&self.batches[&id], request.recognition.as_ref());
+        let (batch, recognition) = (&self.batches[&id], request.recognition.as_deref());
         let part = batch.parts.get(number as usize).ok_or(Rejection::NoBatch)?;
         if batch.cancelled || part.is_callback() {
             return Err(Rejection::BatchSealed);
@@ -58,13 +61,13 @@ impl Model {
     }
 
     /// Answers a request that has taken effect as a whole.
-    fn answer_repeat(&mut self, request: &AddTasks, id: u64) -> Result<Option<Answer>, Rejection> {
+    fn answer_repeat(&mut self, request: &AddTasks<'a>, id: BatchId) -> Result<Option<Outcome>, Rejection> {
         let batch = &self.batches[&id];
-        let Some(all) = &request.recognition else { return Ok(batch.knows(request)?.then_some(Answer::Done)) };
+        let Some(all) = &request.recognition else { return Ok(batch.knows(request)?.then_some(Outcome::Done)) };
         let equal = candidates(batch, request).into_iter().find(|child| child.known.identity == child.asked.identity);
-        if let Some(child) = equal.filter(|_| all.frame.is_some()) {
+        if let Some(child) = equal.filter(|_| is_by_content(all)) {
             self.change_batch(id, |batch| batch.parts[child.number].recognised = Some(child.asked));
-            return Ok(Some(Answer::Added { id: child.id, has_discarded: false }));
+            return Ok(Some(Outcome::Added(Addition::Done { id: child.id, has_discarded: false })));
         }
         let Some(body) = batch.requests.get(&request.key).copied() else { return Ok(None) };
         if body == request.body && !all.unnumbered.is_empty() && batch.find_children(request).contains(&None) {
@@ -72,13 +75,13 @@ impl Model {
         }
         self.change_batch(id, |batch| claim_tasks(batch, request));
         // Version 0.4 has recorded no digest.
-        Ok(Some(added(request, body != request.body && body != 0)))
+        Ok(Some(added(request, body != request.body && body != [0; 16])))
     }
 
     /// Returns the child batch that has the key of a request, or that comes from another attempt and only lacks tasks.
-    fn find_child(&self, request: &AddTasks, all: &Recognition, parent: &Batch) -> Option<Candidate> {
-        let has_key = all.frame.is_none();
-        let is_contained = |batch: &Batch| {
+    fn find_child(&self, request: &AddTasks<'a>, all: &Recognition, parent: &Batch<'a>) -> Option<Candidate> {
+        let has_key = !is_by_content(all);
+        let is_contained = |batch: &Batch<'_>| {
             let given = batch.parts.iter().filter(|part| part.recognised.is_some() && part.scope.is_none());
             given.count() == compare(batch, all).into_iter().filter(|is_same| *is_same).count()
         };
@@ -89,11 +92,11 @@ impl Model {
         })
     }
 
-    fn is_dormant(&self, id: u64) -> bool {
+    fn is_dormant(&self, id: BatchId) -> bool {
         self.batches.get(&id).is_some_and(|batch| batch.residence == Residence::Dormant)
     }
 
-    fn extensible(&self, parent: &Batch, child: &Candidate) -> Option<&Batch> {
+    fn extensible(&self, parent: &Batch<'a>, child: &Candidate) -> Option<&Batch<'a>> {
         let counts = parent.parts[child.number].standing == Standing::Counted;
         self.batches.get(&child.id).filter(|batch| counts && batch.residence == Residence::Resident && !batch.cancelled)
     }
@@ -101,18 +104,18 @@ impl Model {
     /// Adds the missing tasks to a child batch of the batch `id`.
     fn extend_child(
         &mut self,
-        request: &AddTasks,
+        request: &AddTasks<'a>,
         all: &Recognition,
-        id: u64,
+        id: BatchId,
         child: &Candidate,
-    ) -> Result<Answer, Rejection> {
+    ) -> Result<Outcome, Rejection> {
         if self.is_dormant(child.id) {
-            return Ok(Answer::ChildDormant(child.id));
+            return Ok(Outcome::Added(Addition::Dormant(child.id)));
         }
         let Some(batch) = self.extensible(&self.batches[&id], child) else {
-            return Ok(Answer::Added { id: child.id, has_discarded: true });
+            return Ok(Outcome::Added(Addition::Done { id: child.id, has_discarded: true }));
         };
-        let identity = if all.frame.is_some() { child.asked.identity } else { child.known.identity };
+        let identity = if is_by_content(all) { child.asked.identity } else { child.known.identity };
         let has_discarded = identity != child.asked.identity || compare(batch, all).contains(&false);
         let parts = batch.new_parts(request, None)?;
         if !parts.is_empty() {
@@ -131,15 +134,15 @@ impl Model {
                 batch.grow(&AddTasks { is_sealed: false, ..request.clone() }, parts);
             });
         }
-        Ok(Answer::Added { id: child.id, has_discarded })
+        Ok(Outcome::Added(Addition::Done { id: child.id, has_discarded }))
     }
 
-    fn add_child_batch(&mut self, request: &AddTasks, id: u64, scope: Scope) -> Result<Answer, Rejection> {
+    fn add_child_batch(&mut self, request: &AddTasks<'a>, id: BatchId, scope: Scope) -> Result<Outcome, Rejection> {
         if !matches!(self.resident(request.tenant, request.id), Ok(None)) {
             return Err(Rejection::BatchConflict);
         }
         let parent = &self.batches[&id];
-        if parent.depth >= self.batch_limits.depth {
+        if parent.depth >= self.batch_limits.depth as u64 {
             return Err(Rejection::BatchLimit(BatchLimit::Depth));
         }
         let place = (id, parent.parts.len() as u32);
@@ -163,20 +166,33 @@ impl Model {
     }
 }
 
-fn added(request: &AddTasks, has_discarded: bool) -> Answer {
-    if request.recognition.is_some() { Answer::Added { id: request.id, has_discarded } } else { Answer::Done }
+fn added(request: &AddTasks<'_>, has_discarded: bool) -> Outcome {
+    if request.recognition.is_some() {
+        Outcome::Added(Addition::Done { id: request.id, has_discarded })
+    } else {
+        Outcome::Done
+    }
 }
 
 /// Returns the identities that the child batch of a request can have. Without a key, each of its tasks gives it one.
-fn anchors(request: &AddTasks) -> Vec<Recognised> {
+fn anchors(request: &AddTasks<'_>) -> Vec<Recognised> {
     let Some(all) = &request.recognition else { return Vec::new() };
-    let Some(whole) = all.batch else { return Vec::new() };
-    let of_tasks = all.tasks.iter().filter_map(|task| Some(Identity { key: all.frame? ^ task.key, ..whole }));
     let asked = |identity| Recognised { identity, attempt: all.attempt, request: request.body };
-    of_tasks.chain([whole]).map(asked).collect()
+    match all.batch {
+        None => Vec::new(),
+        Some(ChildMatch::Key(whole)) => vec![asked(whole)],
+        Some(ChildMatch::Content { frame, whole }) => {
+            let key = |task: &Identity| std::array::from_fn(|place| frame[place] ^ task.key[place]);
+            all.tasks.iter().map(|task| Identity { key: key(task), ..whole }).chain([whole]).map(asked).collect()
+        }
+    }
 }
 
-fn candidates(parent: &Batch, request: &AddTasks) -> Vec<Candidate> {
+fn is_by_content(all: &Recognition) -> bool {
+    matches!(all.batch, Some(ChildMatch::Content { .. }))
+}
+
+fn candidates(parent: &Batch<'_>, request: &AddTasks<'_>) -> Vec<Candidate> {
     let candidate = |asked: Recognised| {
         let (number, known) = parent.recognise(asked.identity.key)?;
         Some(Candidate { id: parent.parts[number].child?, number, known, asked })
@@ -185,12 +201,12 @@ fn candidates(parent: &Batch, request: &AddTasks) -> Vec<Candidate> {
 }
 
 /// Returns for each task that the batch has already whether its content is the same.
-fn compare(batch: &Batch, all: &Recognition) -> Vec<bool> {
+fn compare(batch: &Batch<'_>, all: &Recognition) -> Vec<bool> {
     all.tasks.iter().filter_map(|task| Some(batch.recognise(task.key)?.1.identity == *task)).collect()
 }
 
 /// Records that this attempt has asked for the tasks of a request that earlier attempts have added.
-fn claim_tasks(batch: &mut Batch, request: &AddTasks) {
+fn claim_tasks(batch: &mut Batch<'_>, request: &AddTasks<'_>) {
     let Some(all) = request.recognition.as_ref().filter(|_| !request.is_new) else { return };
     for number in batch.find_children(request).into_iter().flatten() {
         if let Some(known) = batch.parts[number].recognised.as_mut().filter(|known| known.attempt != all.attempt) {

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use queue::queue_policy::Rate;
+
 use super::state::{Key, Kind, Model, Queue, Stage};
 
-impl Model {
-    fn key_of(&self, task: u64, kind: Kind) -> Option<Key> {
+impl<'a> Model<'a> {
+    fn key_of(&self, task: u64, kind: Kind) -> Option<Key<'a>> {
         let item = &self.tasks[&task];
-        let options = item.options.values();
-        let name = if kind == Kind::Ordering { options.ordering_key } else { options.fairness_key };
-        name.map(|name| ((item.tenant, item.command), kind, name))
+        let name = if kind == Kind::Ordering { &item.options.ordering_key } else { &item.options.fairness_key };
+        name.clone().map(|name| ((item.tenant, item.command), kind, name))
     }
 
     /// Adds a live task to its keys, or removes it.
@@ -52,12 +53,12 @@ impl Model {
     pub(super) fn balance(&mut self, task: u64) {
         let Some(key) = self.key_of(task, Kind::Fairness) else { return };
         let rules = self.rules(key.0);
-        let most = rules.and_then(|rules| rules.in_flight_per_key).unwrap_or(u64::MAX);
-        let weight = rules.and_then(|rules| rules.weights.iter().find(|(name, _)| *name == key.2));
-        let weight = weight.map_or(1, |(_, weight)| usize::from(*weight));
+        let most = rules.and_then(|rules| rules.limits.in_flight_per_key).unwrap_or(u64::MAX);
+        let weight = rules.and_then(|rules| rules.fairness_weights.get(&key.2));
+        let weight = weight.map_or(1, |weight| usize::from(*weight));
         let all: Vec<u64> = self.keyed.get(&key).into_iter().flatten().copied().collect();
         let leased = all.iter().filter(|task| matches!(self.tasks[task].stage, Stage::Leased { .. })).count() as u64;
-        let is_closed = leased >= most || self.free_at(key).is_some_and(|time| time > self.lease);
+        let is_closed = leased >= most || self.free_at(&key).is_some_and(|time| time > self.lease);
         let weight = weight.min(usize::try_from(most.saturating_sub(leased)).unwrap_or(usize::MAX));
         for priority in (0..10).rev() {
             let of_priority = all.iter().copied().filter(|task| self.tasks[task].priority == priority);
@@ -76,20 +77,20 @@ impl Model {
     /// Counts the start of a task for the rate of its fairness key.
     pub(super) fn count_start_of_key(&mut self, task: u64) {
         let Some(key) = self.key_of(task, Kind::Fairness) else { return };
-        if let Some(rate) = self.rules(key.0).and_then(|rules| rules.rate_per_key) {
+        if let Some(rate) = self.rules(key.0).and_then(|rules| rules.limits.rate_per_key) {
             self.starts.entry(key).or_default().start(rate, self.lease);
         }
     }
 
     /// Returns the time from which the rate of a fairness key allows another start, unless it always did.
-    fn free_at(&self, key: Key) -> Option<u64> {
-        self.starts.get(&key)?.free_at(self.rules(key.0)?.rate_per_key?)
+    fn free_at(&self, key: &Key<'a>) -> Option<u64> {
+        self.starts.get(key)?.free_at(self.rules(key.0)?.limits.rate_per_key?)
     }
 
     /// Keeps what the old rate of a queue's fairness keys has counted, if there is a new one.
-    pub(super) fn change_rate_of_keys(&mut self, queue: Queue, old: Option<(u32, u32, u64)>) {
+    pub(super) fn change_rate_of_keys(&mut self, queue: Queue<'a>, old: Option<Rate>) {
         let now = self.lease;
-        let new = self.rules(queue).and_then(|rules| rules.rate_per_key);
+        let new = self.rules(queue).and_then(|rules| rules.limits.rate_per_key);
         self.starts.retain(|(of, ..), counted| match (old, new) {
             _ if *of != queue => true,
             (Some(old), Some(new)) => {
@@ -104,9 +105,9 @@ impl Model {
     /// the first task.
     pub(super) fn waiting_keys(&self) -> impl Iterator<Item = (u64, u64)> {
         self.starts.keys().filter_map(|key| {
-            let time = self.free_at(*key).filter(|time| *time <= self.lease)?;
+            let time = self.free_at(key).filter(|time| *time <= self.lease)?;
             let all = &self.keyed[key];
-            let most = self.rules(key.0).and_then(|rules| rules.in_flight_per_key).unwrap_or(u64::MAX);
+            let most = self.rules(key.0).and_then(|rules| rules.limits.in_flight_per_key).unwrap_or(u64::MAX);
             let leased = all.iter().filter(|task| matches!(self.tasks[task].stage, Stage::Leased { .. })).count();
             let is_listed = all.iter().any(|task| matches!(self.tasks[task].stage, Stage::Ready { .. }));
             let first = self.first_held(all).filter(|_| !is_listed && (leased as u64) < most)?;
@@ -121,7 +122,7 @@ impl Model {
     }
 
     /// Applies a new policy to all fairness keys of a queue.
-    pub(super) fn balance_queue(&mut self, queue: Queue) {
+    pub(super) fn balance_queue(&mut self, queue: Queue<'a>) {
         let of_queue = self.keyed.iter().filter(|((of, kind, _), _)| (*of, *kind) == (queue, Kind::Fairness));
         let mut some: Vec<(Option<(u8, u64)>, u64)> =
             of_queue.filter_map(|(_, members)| Some((self.first_held(members), *members.first()?))).collect();

@@ -4,29 +4,60 @@
 
 use std::collections::BTreeSet;
 
-use super::state::bulk::{Operation, Violation};
-use super::state::{Model, Stage};
-use crate::record::{
-    Answer, BulkAction, BulkStart, BulkState, BulkStep, Call, Delete, Edit, Name, Progress, ReadyAt, Redrive,
-    Rejection, State, Task,
-};
+use base::{Index, ScheduleTime};
+use queue::bulk::steps::Plan;
+use queue::bulk::{BulkId, BulkKind, BulkStart, BulkState, BulkStep, Operation, operation_text};
+use queue::idempotency::scope_digest;
+use queue::op::{Delete, Discard, Edit, ReadyAt, Redrive};
+use queue::{Op, Outcome, Rejection, State, TaskId, TaskKey, TaskView};
+
+use super::state::bulk::{Bulk, Violation};
+use super::state::{Model, Stage, lacks_saved};
+use crate::modelled::new_operation;
+use crate::record::decode;
 
 /// Maximum number of sample tasks of a dry run.
 const SAMPLES_MAX: usize = 20;
 
-impl Model {
-    /// Returns the operations of a tenant in the order in which they began.
-    pub(super) fn operations_of(&self, tenant: Name) -> Box<[Progress]> {
-        self.operations().filter(|progress| progress.tenant == tenant).collect()
+/// The items of a step, by kind.
+pub(crate) struct StepItems<'a> {
+    /// Redrives, edits, deletions or cancellations.
+    pub(crate) actions: Vec<Op<'a>>,
+    /// For each task whose batch does not allow its redrive, the number of `actions` before it.
+    pub(crate) barred: Vec<usize>,
+    /// Number of tasks that the step only counts.
+    counted: u64,
+}
+
+impl<'a> StepItems<'a> {
+    pub(crate) fn of(step: &BulkStep<'a>) -> Self {
+        let mut items = StepItems { actions: Vec::new(), barred: Vec::new(), counted: step.counted };
+        for (place, item) in step.items.iter().enumerate() {
+            if step.notes.get(place).is_some_and(|note| note.is_barred) {
+                items.barred.push(items.actions.len());
+            } else if item.is_empty() {
+                items.counted += 1;
+            } else {
+                items.actions.push(decode(item));
+            }
+        }
+        items
+    }
+}
+
+impl<'a> Model<'a> {
+    /// Stores the plan of a bulk operation that the description of the run lacks.
+    pub fn learn_plan(&mut self, id: BulkId, plan: Plan) {
+        self.plans.insert(id, plan);
     }
 
     /// Returns all operations in the order in which they began.
-    pub fn operations(&self) -> impl Iterator<Item = Progress> {
+    pub fn operations(&self) -> impl Iterator<Item = Operation> {
         self.operations.iter().map(|operation| operation.progress.clone())
     }
 
     /// Returns the effects of the last step on individual tasks.
-    pub fn items(&self) -> &[(Call, Answer)] {
+    pub fn items(&self) -> &[(Op<'a>, Outcome)] {
         &self.items
     }
 
@@ -35,37 +66,29 @@ impl Model {
         self.wrong.as_ref()
     }
 
-    fn place_of(&self, tenant: Name, operation: u64) -> Result<usize, Rejection> {
-        let is_it = |known: &Operation| (known.begin.tenant, known.begin.operation) == (tenant, operation);
+    fn place_of(&self, tenant: &'a str, operation: BulkId) -> Result<usize, Rejection> {
+        let is_it = |known: &Bulk<'_>| (known.begin.tenant, known.begin.id) == (tenant, operation);
         self.operations.iter().position(is_it).ok_or(Rejection::NoOperation)
     }
 
-    fn refuse_conflict(&self, begin: &BulkStart) -> Result<(), Rejection> {
+    fn refuse_conflict(&self, begin: &BulkStart<'a>) -> Result<(), Rejection> {
         match self.operations.iter().find(|operation| operation.overlaps(begin)) {
-            Some(operation) => Err(Rejection::OperationConflict { with: operation.begin.operation }),
+            Some(operation) => Err(Rejection::OperationConflict { with: operation.begin.id }),
             None => Ok(()),
         }
     }
 
-    pub(super) fn begin_operation(&mut self, begin: &BulkStart) -> Result<Answer, Rejection> {
-        if self.place_of(begin.tenant, begin.operation).is_ok() {
-            return Ok(Answer::Done);
+    pub(super) fn begin_operation(&mut self, begin: &BulkStart<'a>) -> Result<Outcome, Rejection> {
+        if self.place_of(begin.tenant, begin.id).is_ok() {
+            return Ok(Outcome::Done);
         }
         self.refuse_conflict(begin)?;
-        let progress = Progress {
-            tenant: begin.tenant,
-            operation: begin.operation,
-            state: BulkState::Running,
-            steps: 0,
-            processed: 0,
-            changed: 0,
-            skipped: 0,
-            expected: begin.all.then(|| self.expected(begin)),
-            samples: Vec::new(),
-        };
-        let mut operation = Operation {
+        let estimated_total = begin.takes_all.then(|| self.expected(begin));
+        let progress = Operation { estimated_total, ..new_operation(begin.tenant, begin.id, begin.kind) };
+        let mut operation = Bulk {
             begin: begin.clone(),
             begun: self.index,
+            plan: self.plans[&begin.id].clone(),
             progress,
             fitting: BTreeSet::new(),
             steady: BTreeSet::new(),
@@ -76,29 +99,29 @@ impl Model {
         operation.fitting = self.tasks.keys().copied().filter(|key| self.fits(&operation, *key)).collect();
         operation.steady = operation.fitting.clone();
         self.operations.push(operation);
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 
-    fn expected(&self, begin: &BulkStart) -> u64 {
-        let is_meant = |queue: &(Name, Name)| {
+    fn expected(&self, begin: &BulkStart<'a>) -> u64 {
+        let is_meant = |queue: &(&str, &str)| {
             queue.0 == begin.tenant && (begin.commands.is_empty() || begin.commands.contains(&queue.1))
         };
-        let count = |queue: &(Name, Name)| {
-            let stats = self.stats(queue.0, queue.1);
-            let waiting = stats.ready.iter().sum::<u64>() + stats.delayed;
-            match begin.action {
-                BulkAction::Redrive { .. } | BulkAction::PurgeDead => stats.dead,
-                BulkAction::Purge => waiting,
-                BulkAction::Cancel { .. } => waiting + stats.leased,
+        let count = |queue: &(&str, &str)| {
+            let depth = self.depth(*queue);
+            let waiting = depth.ready.iter().sum::<u64>() + depth.delayed;
+            match begin.kind {
+                BulkKind::DeadRedrive | BulkKind::DeadPurge => depth.dead,
+                BulkKind::QueuePurge => waiting,
+                BulkKind::Cancel => waiting + depth.leased,
             }
         };
         self.queues.keys().filter(|queue| is_meant(queue)).map(count).sum()
     }
 
     /// Whether a task existed in its current state when the operation began, and matches the filter.
-    fn fits(&self, operation: &Operation, key: u64) -> bool {
+    fn fits(&self, operation: &Bulk<'a>, key: u64) -> bool {
         let Some(item) = self.tasks.get(&key) else { return false };
-        let begin = &operation.begin;
+        let (begin, filter) = (&operation.begin, &operation.plan.filter);
         let (state, since) = match item.stage {
             Stage::DelayedByLease(_) | Stage::DelayedBySchedule(_) => (State::Delayed, key / 65_536),
             Stage::Ready { .. } | Stage::Held | Stage::Away => (State::Ready, key / 65_536),
@@ -108,9 +131,9 @@ impl Model {
         since < operation.begun
             && item.tenant == begin.tenant
             && (begin.commands.is_empty() || begin.commands.contains(&item.command))
-            && begin.states.contains(&state)
-            && begin.attempts.is_none_or(|(least, most)| (least..=most).contains(&item.attempts))
-            && begin.priority.is_none_or(|(least, most)| (least..=most).contains(&item.priority))
+            && filter.states.contains(&state)
+            && filter.attempts.as_ref().is_none_or(|range| range.contains(&item.attempts.into()))
+            && filter.priority.as_ref().is_none_or(|range| range.contains(&item.priority.into()))
     }
 
     /// Records a change of a task, which may now match running operations.
@@ -125,56 +148,57 @@ impl Model {
         self.operations = operations;
     }
 
-    pub(super) fn turn(&mut self, tenant: Name, operation: u64, to: BulkState) -> Result<Answer, Rejection> {
+    pub(super) fn turn(&mut self, tenant: &'a str, operation: BulkId, to: BulkState) -> Result<Outcome, Rejection> {
         let place = self.place_of(tenant, operation)?;
         match (self.operations[place].progress.state, to) {
             (BulkState::Succeeded, BulkState::Succeeded) => {
                 self.operations.remove(place);
-                return Ok(Answer::Done);
+                return Ok(Outcome::Done);
             }
-            (from, to) if from == to => return Ok(Answer::Done),
+            (from, to) if from == to => return Ok(Outcome::Done),
             (BulkState::Running, BulkState::Stopped) => {}
             (BulkState::Stopped, BulkState::Running) => self.refuse_conflict(&self.operations[place].begin)?,
             _ => return Err(Rejection::OperationState),
         }
         self.operations[place].progress.state = to;
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 
-    pub(super) fn step(&mut self, step: &BulkStep) -> Result<Answer, Rejection> {
-        let place = self.place_of(step.tenant, step.operation)?;
+    pub(super) fn step(&mut self, step: &BulkStep<'a>) -> Result<Outcome, Rejection> {
+        let place = self.place_of(step.tenant, step.id)?;
         let progress = &self.operations[place].progress;
         if progress.state != BulkState::Running || progress.steps != step.after {
             return Err(Rejection::OperationState);
         }
-        self.wrong = self.check_step(place, step);
+        let StepItems { actions, barred, counted } = StepItems::of(step);
+        self.wrong = self.check_step(place, &actions, &step.samples);
         let mut changed = 0;
         let mut skipped = 0;
         let mut items = Vec::new();
-        for item in &step.items {
+        for item in &actions {
             let Some(answer) = self.apply_item(item) else { break };
-            *(if matches!(answer, Answer::Rejected(_)) { &mut skipped } else { &mut changed }) += 1;
+            *(if matches!(answer, Outcome::Rejected(_)) { &mut skipped } else { &mut changed }) += 1;
             items.push((item.clone(), answer));
         }
         let applied = items.len();
-        let barred = step.barred.iter().filter(|before| **before <= applied).count();
+        let barred = barred.iter().filter(|before| **before <= applied).count();
         skipped += barred as u64;
         self.items = items;
-        let next = step.items.get(applied).and_then(target).map(|(_, task)| self.tasks[&task.key].command);
+        let next = actions.get(applied).and_then(target).map(|(_, task)| self.tasks[&task.0].command);
         let held_by = next.and_then(|command| Some((command, self.check_room((step.tenant, command)).err()?)));
         let operation = &mut self.operations[place];
         operation.barred += barred;
         operation.held_by = held_by;
-        let touched = step.items[..applied].iter().filter_map(|item| target(item).map(|(_, task)| task.key));
+        let touched = actions[..applied].iter().filter_map(|item| target(item).map(|(_, task)| task.0));
         operation.touched.extend(touched);
         let progress = &mut operation.progress;
         progress.steps += 1;
-        progress.changed += changed + step.counted;
+        progress.changed += changed + counted;
         progress.skipped += skipped;
-        progress.processed += changed + skipped + step.counted;
+        progress.processed += changed + skipped + counted;
         let room = SAMPLES_MAX - progress.samples.len();
         progress.samples.extend(step.samples.iter().take(room));
-        if step.last && applied == step.items.len() {
+        if step.is_last && applied == actions.len() {
             progress.state = BulkState::Succeeded;
             let left = self.left(place);
             self.wrong = self.wrong.take().or(left);
@@ -184,84 +208,80 @@ impl Model {
                 keys.clear();
             }
         }
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 
     /// Returns `None` if the step ends before this item, because there is no room for its task.
-    fn apply_item(&mut self, item: &Call) -> Option<Answer> {
-        if let Call::Edit(edit) = item
+    fn apply_item(&mut self, item: &Op<'a>) -> Option<Outcome> {
+        if let Op::Edit(edit) | Op::Rewrite(edit) = item
             && self.view(edit.task).is_none_or(|view| view.state != State::Delayed)
         {
-            return Some(Answer::Rejected(Rejection::RecordChanged));
+            return Some(Outcome::Rejected(Rejection::RecordChanged));
         }
-        let waits = matches!(item, Call::Redrive(redrive) if redrive.readmits);
+        let waits = matches!(item, Op::Readmit(_));
         match self.apply_one(item) {
-            Err(Rejection::QueueFull | Rejection::TaskQuota | Rejection::ByteQuota) if waits => None,
-            result => Some(result.unwrap_or_else(Answer::Rejected)),
+            Err(Rejection::QueueFull | Rejection::TaskQuota { .. } | Rejection::ByteQuota { .. }) if waits => None,
+            result => Some(result.unwrap_or_else(Outcome::Rejected)),
         }
     }
 
     /// Checks that a step performs its operation's action, and only on matching tasks.
-    fn check_step(&self, place: usize, step: &BulkStep) -> Option<Violation> {
+    fn check_step(&self, place: usize, actions: &[Op<'a>], samples: &[TaskId]) -> Option<Violation> {
         let operation = &self.operations[place];
-        let number = operation.begin.operation;
+        let id = operation_text(&operation.begin.id);
         let mut touched = operation.touched.clone();
-        for item in &step.items {
+        for item in actions {
             let Some((ended_at, task)) = target(item) else {
-                return Some(("S2", format!("a step of bulk operation {number:x} contains {item:?}"), None));
+                return Some(("S2", format!("a step of bulk operation {id} contains {item:?}"), None));
             };
+            let task = self.task(task.0);
             if !self.is_meant(operation, item) {
-                return Some(("S2", format!("bulk operation {number:x} must not perform {item:?}"), Some(task)));
+                return Some(("S2", format!("bulk operation {id} must not perform {item:?}"), Some(task)));
             }
-            if !operation.fitting.contains(&task.key) || ended_at.is_some_and(|ended| ended >= operation.begun) {
+            if !operation.fitting.contains(&task.key.0) || ended_at.is_some_and(|ended| ended.0 >= operation.begun) {
                 return Some((
                     "S2",
-                    format!("the task of {item:?} does not match the filter of bulk operation {number:x}"),
+                    format!("the task of {item:?} does not match the filter of bulk operation {id}"),
                     Some(task),
                 ));
             }
-            if !touched.insert(task.key) {
+            if !touched.insert(task.key.0) {
                 return Some((
                     "S8",
-                    format!("bulk operation {number:x} has already processed the task of {item:?}"),
+                    format!("bulk operation {id} has already processed the task of {item:?}"),
                     Some(task),
                 ));
             }
         }
-        let foreign = step.samples.iter().find(|task| !operation.fitting.contains(&task.key));
-        foreign.map(|task| {
-            ("S2", format!("a sample task of bulk operation {number:x} does not match its filter"), Some(*task))
-        })
+        let foreign = samples.iter().find(|task| !operation.fitting.contains(&task.key.0));
+        foreign
+            .map(|task| ("S2", format!("a sample task of bulk operation {id} does not match its filter"), Some(*task)))
     }
 
     /// Whether the action is the one that the operation performs.
-    fn is_meant(&self, operation: &Operation, item: &Call) -> bool {
-        let tenant = operation.begin.tenant;
-        match (operation.begin.action, item) {
-            _ if operation.begin.dry_run => false,
-            (
-                BulkAction::Redrive { keep_attempts, delay, priority, clears_saved, readmits },
-                Call::Redrive(redrive),
-            ) => {
-                let mut meant = Redrive { tenant, keep_attempts, delay, priority, readmits, ..*redrive };
+    fn is_meant(&self, operation: &Bulk<'a>, item: &Op<'a>) -> bool {
+        let BulkStart { tenant, dry_run, is_checked: readmits, .. } = operation.begin;
+        let Plan { kind, keep_attempts, delay, priority, clears_saved, ref reason, force, .. } = operation.plan;
+        match (kind, item) {
+            _ if dry_run => false,
+            (BulkKind::DeadRedrive, Op::Redrive(redrive) | Op::Readmit(redrive)) => {
+                let record = self.recorded(redrive.task, redrive.record);
+                let is_of = |own: TaskView| {
+                    own.payload == record.payload && (lacks_saved(&own) || lacks_saved(&record) == clears_saved)
+                };
                 // If the task has changed since, the redrive has no effect.
-                if let Some(own) = self.view(redrive.task).filter(|view| view.ended_at == Some(redrive.ended_at)) {
-                    meant.payload = own.payload;
-                    if !own.options.values().saved.is_empty() {
-                        meant.clears_saved = clears_saved;
-                    }
-                }
-                *redrive == meant
+                self.view(redrive.task).filter(|view| view.ended_at == Some(redrive.ended_at)).is_none_or(is_of)
+                    && matches!(item, Op::Readmit(_)) == readmits
+                    && *redrive == Redrive { tenant, keep_attempts, delay, priority, ..*redrive }
             }
-            (BulkAction::Redrive { delay, priority, clears_saved, readmits: true, .. }, Call::Edit(edit)) => {
+            (BulkKind::DeadRedrive, Op::Edit(edit) | Op::Rewrite(edit)) if readmits => {
                 let unchanged = Edit { payload: None, max_attempts: None, webhook: None, ..*edit };
-                *edit == Edit { tenant, priority, schedule: Some(ReadyAt::After(delay)), clears_saved, ..unchanged }
+                matches!(item, Op::Rewrite(_)) == clears_saved
+                    && *edit == Edit { tenant, priority, schedule: Some(ReadyAt::After(delay)), ..unchanged }
             }
-            (BulkAction::PurgeDead, Call::Delete(delete)) => delete.tenant == tenant && delete.ended_at.is_some(),
-            (BulkAction::Purge, Call::Delete(delete)) => delete.tenant == tenant && delete.ended_at.is_none(),
-            (BulkAction::Cancel { reason, force }, Call::Cancel { tenant: of, task, .. }) => {
-                *of == tenant && *item == Call::Cancel { tenant, task: *task, reason, force }
-            }
+            (BulkKind::DeadPurge, Op::Delete(delete)) => delete.tenant == tenant && delete.ended_at.is_some(),
+            (BulkKind::QueuePurge, Op::Delete(delete)) => delete.tenant == tenant && delete.ended_at.is_none(),
+            (BulkKind::Cancel, Op::Cancel { task, .. }) => *item == Op::Cancel { tenant, task: *task, reason, force },
             _ => false,
         }
     }
@@ -269,9 +289,9 @@ impl Model {
     /// Checks an operation that has ended: it must have processed every task that matched the whole time.
     fn left(&self, place: usize) -> Option<Violation> {
         let operation = &self.operations[place];
-        let number = operation.begin.operation;
-        let asked_to_stop = |key: u64| match operation.begin.action {
-            BulkAction::Cancel { force, .. } => !force && self.tasks[&key].cancel.is_some(),
+        let id = operation_text(&operation.begin.id);
+        let asked_to_stop = |key: u64| match operation.plan.kind {
+            BulkKind::Cancel => !operation.plan.force && self.tasks[&key].cancel.is_some(),
             _ => false,
         };
         let steady = || operation.steady.iter().copied().filter(|key| self.tasks.contains_key(key));
@@ -280,22 +300,22 @@ impl Model {
             let most = operation.fitting.len() as u64;
             let counted = operation.progress.processed;
             let right = (least..=most).contains(&counted);
-            let what = || format!("bulk operation {number:x} counted {counted} tasks, expected {least} to {most}");
+            let what = || format!("bulk operation {id} counted {counted} tasks, expected {least} to {most}");
             return (!right).then(|| ("I6", what(), None));
         }
         let untouched = steady().filter(|key| !operation.touched.contains(key) && !asked_to_stop(*key));
         let (in_batches, others): (Vec<u64>, Vec<u64>) =
-            untouched.partition(|key| self.tasks[key].options.values().part.is_some());
+            untouched.partition(|key| self.tasks[key].options.batch.is_some());
         let missed = *others.first().or(in_batches.get(operation.barred))?;
         Some((
             "S13",
-            format!("bulk operation {number:x} has ended without processing a matching task"),
+            format!("bulk operation {id} has ended without processing a matching task"),
             Some(self.task(missed)),
         ))
     }
 
-    pub(super) fn delete(&mut self, delete: &Delete) -> Result<Answer, Rejection> {
-        let key = delete.task.key;
+    pub(super) fn delete(&mut self, delete: &Delete<'a>) -> Result<Outcome, Rejection> {
+        let key = delete.task.0;
         match (self.live(delete.tenant, delete.task), delete.ended_at) {
             (Some(_), None) if matches!(self.tasks[&key].stage, Stage::Leased { .. }) => {
                 return Err(Rejection::IsLeased);
@@ -307,17 +327,18 @@ impl Model {
                 let here = self.tasks.get(&key).filter(|item| item.tenant == delete.tenant);
                 match here.ok_or(Rejection::NotLive)?.stage {
                     Stage::Ended { state: State::Completed, .. } => return Err(Rejection::NotLive),
-                    Stage::Ended { at, .. } if at != ended_at => return Err(Rejection::RecordChanged),
+                    Stage::Ended { at, .. } if at != ended_at.0 => return Err(Rejection::RecordChanged),
                     _ => {}
                 }
             }
         }
         self.forget(key, delete.key);
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 
-    pub(super) fn discard(&mut self, task: Task, finished_at: u64, name: Option<Name>) -> Result<Answer, Rejection> {
-        match self.tasks.get(&task.key).map(|item| &item.stage) {
+    pub(super) fn discard(&mut self, discard: &Discard<'a>) -> Result<Outcome, Rejection> {
+        let Discard { task: TaskKey(key), finished_at: ScheduleTime(finished_at), .. } = *discard;
+        match self.tasks.get(&key).map(|item| &item.stage) {
             None | Some(Stage::Ended { state: State::Completed, .. }) => {}
             Some(Stage::Ended { .. }) => return Err(Rejection::RecordChanged),
             Some(_) => return Err(Rejection::NotEnded),
@@ -325,14 +346,14 @@ impl Model {
         if !self.slices.iter().any(|slice| slice.kind == State::Completed && finished_at < slice.closes) {
             return Err(Rejection::NotLive);
         }
-        if self.tasks.contains_key(&task.key) {
-            self.forget(task.key, name);
+        if self.tasks.contains_key(&key) {
+            self.forget(key, discard.key);
         }
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 
     /// Removes a task and frees its idempotency key.
-    fn forget(&mut self, key: u64, name: Option<Name>) {
+    fn forget(&mut self, key: u64, scope: Option<[u8; 16]>) {
         if !matches!(self.tasks[&key].stage, Stage::Ended { .. }) {
             self.tell_batch(key, Some(State::Cancelled));
         }
@@ -342,7 +363,7 @@ impl Model {
         self.join_keys(key, false);
         self.pass_turn(key);
         let item = self.tasks.remove(&key).expect("it was found");
-        if let Some(name) = name {
+        if let Some(name) = item.key.filter(|name| scope == Some(scope_digest(item.tenant, item.command, name))) {
             let bound = ((item.tenant, item.command), name);
             if self.bound.get(&bound).is_some_and(|binding| binding.task == key) {
                 self.bound.remove(&bound);
@@ -352,12 +373,12 @@ impl Model {
 }
 
 /// Returns the task of an action, and the entry that ended the task, if the action names one.
-fn target(item: &Call) -> Option<(Option<u64>, Task)> {
+fn target(item: &Op<'_>) -> Option<(Option<Index>, TaskKey)> {
     match item {
-        Call::Redrive(redrive) => Some((Some(redrive.ended_at), redrive.task)),
-        Call::Edit(edit) => Some((None, edit.task)),
-        Call::Delete(delete) => Some((delete.ended_at, delete.task)),
-        Call::Cancel { task, .. } => Some((None, *task)),
+        Op::Redrive(redrive) | Op::Readmit(redrive) => Some((Some(redrive.ended_at), redrive.task)),
+        Op::Edit(edit) | Op::Rewrite(edit) => Some((None, edit.task)),
+        Op::Delete(delete) => Some((delete.ended_at, delete.task)),
+        Op::Cancel { task, .. } => Some((None, *task)),
         _ => None,
     }
 }

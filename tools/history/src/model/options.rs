@@ -1,9 +1,12 @@
 //! The rare properties of tasks: expiry, retries of their own, and keys that are bound until the task has ended.
 
+use queue::op::{Create, CreationKey, ReadyAt};
+use queue::options::IdempotencyMode;
+use queue::queue_policy::OwnBackoff;
+use queue::{Backoff, Op, Payload, Rejection, TaskView};
+
 use super::state::{Binding, Model, Queue, Stage};
-use crate::record::{
-    Create, Digest, IdempotencyMode, Name, OptionValues, Options, Policy, ReadyAt, Redrive, Rejection,
-};
+use crate::record::Encoded;
 
 /// What the task of a bound idempotency key means for a creation.
 pub(super) enum KeyMatch {
@@ -17,54 +20,53 @@ pub(super) enum KeyMatch {
     Replaced,
 }
 
-impl Model {
-    pub(super) fn match_key(&self, create: &Create, binding: &Binding) -> KeyMatch {
-        let plain = |create: &Create| Create { options: Options::default(), ..create.clone() };
+impl<'a> Model<'a> {
+    pub(super) fn match_key(&self, create: &Create<'a>, binding: &Binding) -> KeyMatch {
         let stage = self.tasks.get(&binding.task).map(|item| &item.stage);
-        match (create.options.values().unique, stage) {
-            (None, _) if plain(create) == plain(&binding.create) => KeyMatch::Same,
+        match (create.options.as_ref().and_then(|options| options.idempotency_mode), stage) {
+            (None, _) if content(create) == binding.content => KeyMatch::Same,
             (None, _) => KeyMatch::Other,
             (Some(_), None | Some(Stage::Ended { .. })) => KeyMatch::Over,
-            (Some(IdempotencyMode::First), _) | (Some(IdempotencyMode::Last), Some(Stage::Leased { .. })) => {
+            (Some(IdempotencyMode::UntilEnded), _) | (Some(IdempotencyMode::Replace), Some(Stage::Leased { .. })) => {
                 KeyMatch::Same
             }
-            (Some(IdempotencyMode::Last), _) => KeyMatch::Replaced,
+            (Some(IdempotencyMode::Replace), _) => KeyMatch::Replaced,
         }
     }
 
     /// Makes room for a redriven task and binds its unique key. It can replace only an older task that is not leased.
-    pub(super) fn bind_again(&mut self, redrive: &Redrive, queue: Queue, name: Name) -> Result<(), Rejection> {
-        let task = redrive.task.key;
+    pub(super) fn bind_again(&mut self, record: &TaskView, queue: Queue<'a>, name: &'a str) -> Result<(), Rejection> {
+        let task = record.id.key.0;
+        let Payload::Resident(payload) = &record.payload else { panic!("a record has its payload") };
         let item = &self.tasks[&task];
         let create = Create {
             tenant: item.tenant,
             command: item.command,
             priority: item.priority,
-            payload: redrive.payload,
+            payload,
             schedule: ReadyAt::Now,
             webhook: item.webhook,
             max_attempts: None,
-            key: Some(name),
-            session: None,
-            options: item.options.clone(),
+            key: None,
+            options: item.options.clone().stored(),
         };
         let rival = self.bound.get(&(queue, name)).map(|binding| (binding.task, self.match_key(&create, binding)));
         match rival {
             None | Some((_, KeyMatch::Over)) => self.check_room(queue)?,
             Some((first, KeyMatch::Replaced)) if first < task => {
-                self.check_growth(first, redrive.payload)?;
-                self.end_cancelled(first, Digest::of(b"REPLACED"));
+                self.check_growth(first, payload.len())?;
+                self.end_cancelled(first, "REPLACED");
             }
             Some((first, _)) => return Err(Rejection::KeyConflict { first: self.task(first) }),
         }
-        self.bound.insert((queue, name), Binding { task, create, since: u64::MAX });
+        self.bound.insert((queue, name), Binding { task, content: content(&create), since: u64::MAX });
         Ok(())
     }
 
     /// Frees the key of a task that has ended, if it was bound until then.
     pub(super) fn free_unique(&mut self, key: u64) {
         let item = &self.tasks[&key];
-        let name = item.key.filter(|_| item.options.values().unique.is_some());
+        let name = item.key.filter(|_| item.options.idempotency_mode.is_some());
         let bound = name.map(|name| ((item.tenant, item.command), name));
         if let Some(bound) = bound.filter(|bound| self.bound.get(bound).is_some_and(|binding| binding.task == key)) {
             self.bound.remove(&bound);
@@ -72,8 +74,7 @@ impl Model {
     }
 
     pub(super) fn has_expired(&self, key: u64) -> bool {
-        let OptionValues { expires_at, .. } = self.tasks[&key].options.values();
-        expires_at.is_some_and(|time| time <= self.schedule)
+        self.tasks[&key].options.expires_at.is_some_and(|time| time.0 <= self.schedule)
     }
 
     /// Ends waiting tasks that have expired, at most `at_most`. Returns their number.
@@ -87,30 +88,32 @@ impl Model {
             }
             self.expiries.remove(&(time, key));
             if waits {
-                self.end_cancelled(key, Digest::of(b"EXPIRED"));
+                self.end_cancelled(key, "EXPIRED");
                 ended += 1;
             }
         }
         ended
     }
 
-    /// Returns the policy of a task's queue with the changes that the task itself makes.
-    pub(super) fn policy_for(&self, key: u64) -> Policy {
+    /// Returns the backoff of a task's queue with the changes that the task itself makes.
+    pub(super) fn backoff_of(&self, key: u64) -> Backoff {
         let item = &self.tasks[&key];
-        let own = item.options.values();
-        let general = self.policy_of((item.tenant, item.command));
-        Policy {
-            backoff: own.backoff.unwrap_or(general.backoff),
-            backoff_base: own.backoff_base.unwrap_or(general.backoff_base),
-            backoff_max: own.backoff_max.unwrap_or(general.inherited_max(own.backoff_base, own.keeps_base)),
-            ..general
-        }
+        inherit(item.options.retry.unwrap_or_default(), self.policy_of((item.tenant, item.command)).backoff)
     }
 }
 
-impl Policy {
-    /// Returns the maximum delay of a backoff that names none. `base`: the base that it names.
-    pub(super) fn inherited_max(&self, base: Option<u64>, keeps_base: bool) -> u64 {
-        if keeps_base { self.backoff_max.max(base.unwrap_or(self.backoff_base)) } else { self.backoff_max }
-    }
+/// Completes a backoff with the fields of a more general one.
+pub(super) fn inherit(own: OwnBackoff, general: Backoff) -> Backoff {
+    let base = own.base.unwrap_or(general.base);
+    let max = own.max.unwrap_or(if own.keeps_base { general.max.max(base) } else { general.max });
+    Backoff { policy: own.policy.unwrap_or(general.policy), base, max }
+}
+
+pub(super) fn idempotency_key<'a>(create: &Create<'a>) -> Option<&'a str> {
+    if let Some(CreationKey::Ordinary(key)) = create.key { Some(key.text) } else { None }
+}
+
+/// Returns what must be equal in a repeated creation. The model does not rely on the digest in its key.
+pub(super) fn content(create: &Create<'_>) -> Encoded {
+    Encoded::of(&Op::Create(Create { key: None, options: None, ..*create }))
 }

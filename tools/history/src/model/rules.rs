@@ -3,51 +3,54 @@
 
 use std::collections::BTreeSet;
 
+use base::Millis;
+use queue::op::{Claim, Create};
+use queue::policy::LeaseBounds;
+use queue::queue_policy::{PolicyView, QueueLimits, QueuePolicy, TenantLimits};
+use queue::{Outcome, Policy, Rejection};
+
+use super::options::{idempotency_key, inherit};
 use super::state::limiter::{Access, Limiter, Tenant};
 use super::state::{Model, Queue, QueueState, Stage};
-use crate::record::{Answer, Claim, Create, Name, Policy, QueuePolicy, Rejection};
+use crate::modelled::NO_TIME;
 
 /// What a rate closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum RateScope {
+pub(super) enum RateScope<'a> {
     /// A queue, with its rank.
-    Queue(usize, Queue),
+    Queue(usize, Queue<'a>),
     /// A tenant, with its rank.
-    Tenant(usize, Name),
+    Tenant(usize, &'a str),
     /// The fairness key of this task.
     Key(u64),
 }
 
-impl Model {
-    pub(super) fn rules(&self, queue: Queue) -> Option<&QueuePolicy> {
+impl<'a> Model<'a> {
+    pub(super) fn rules(&self, queue: Queue<'a>) -> Option<&QueuePolicy> {
         self.queues.get(&queue)?.limiter.as_ref().map(|limiter| &limiter.rules)
     }
 
     /// Returns the general policy with the changes that the policy of a queue makes.
-    pub(super) fn policy_of(&self, queue: Queue) -> Policy {
+    pub(super) fn policy_of(&self, queue: Queue<'a>) -> Policy {
         let general = self.policy;
         let Some(rules) = self.rules(queue) else { return general };
-        let lease_min = rules.lease_min.unwrap_or(general.lease_min);
-        let lease_max =
-            rules.lease_max.unwrap_or(general.lease_max.max(lease_min)).min(rules.max_run.unwrap_or(u64::MAX));
+        let min = rules.lease.min.unwrap_or(general.lease.min);
+        let max = rules.lease.max.unwrap_or(general.lease.max.max(min)).min(rules.max_run.unwrap_or(Millis(u64::MAX)));
+        let default = rules.lease.default.unwrap_or(general.lease.default);
         Policy {
-            lease_default: rules.lease_default.unwrap_or(general.lease_default),
-            lease_min: lease_min.min(lease_max),
-            lease_max,
+            lease: LeaseBounds { default, min: min.min(max), max },
             max_attempts: rules.max_attempts.unwrap_or(general.max_attempts),
-            backoff: rules.backoff.unwrap_or(general.backoff),
-            backoff_base: rules.backoff_base.unwrap_or(general.backoff_base),
-            backoff_max: rules.backoff_max.unwrap_or(general.inherited_max(rules.backoff_base, rules.keeps_base)),
+            backoff: inherit(rules.backoff, general.backoff),
             ..general
         }
     }
 
     pub(super) fn rule(
         &mut self,
-        queue: Queue,
+        queue: Queue<'a>,
         rules: Option<&QueuePolicy>,
         expected: Option<u64>,
-    ) -> Result<Answer, Rejection> {
+    ) -> Result<Outcome, Rejection> {
         let before = self.queues.get(&queue).and_then(|numbers| numbers.limiter.clone());
         let current = before.as_ref().map_or(0, |before| before.version);
         if expected.is_some_and(|expected| expected != current) {
@@ -61,38 +64,42 @@ impl Model {
                 self.follow(queue);
                 self.balance_queue(queue);
             }
-            return Ok(Answer::Done);
+            return Ok(Outcome::Done);
         };
         self.spread_by_policy(queue, rules)?;
+        let view =
+            |version| PolicyView { policy: rules.clone().into(), version, created_at: NO_TIME, updated_at: NO_TIME };
         if before.as_ref().is_some_and(|before| before.rules == *rules) {
-            return Ok(Answer::PolicySet { version: current, created: false });
+            return Ok(Outcome::PolicySet { policy: view(current), created: false });
         }
         let limiter = Limiter::new(rules, before.as_ref(), self.lease);
         self.open(queue).limiter = Some(limiter);
-        self.change_rate_of_keys(queue, before.and_then(|before| before.rules.rate_per_key));
+        self.change_rate_of_keys(queue, before.and_then(|before| before.rules.limits.rate_per_key));
         self.follow(queue);
         self.balance_queue(queue);
-        Ok(Answer::PolicySet { version: current + 1, created })
+        Ok(Outcome::PolicySet { policy: view(current + 1), created })
     }
 
     /// Replaces the limits of all queues of a tenant together.
-    pub(super) fn limit(&mut self, tenant: Name, rules: &QueuePolicy) -> Answer {
+    pub(super) fn limit(&mut self, tenant: &'a str, TenantLimits { in_flight, rate }: TenantLimits) -> Outcome {
+        let limits = QueueLimits { in_flight, rate, ..QueueLimits::default() };
+        let rules = &QueuePolicy { limits, ..QueuePolicy::default() };
         let before = self.tenants.get(&tenant).and_then(|tenant| tenant.limiter.clone());
         if before.as_ref().map_or(&QueuePolicy::default(), |before| &before.rules) != rules {
             let limiter = (*rules != QueuePolicy::default()).then(|| Limiter::new(rules, before.as_ref(), self.lease));
             self.open_tenant(tenant).limiter = limiter;
         }
-        Answer::Done
+        Outcome::Done
     }
 
     /// Returns a tenant. A tenant exists from its first queue or limit.
-    pub(super) fn open_tenant(&mut self, tenant: Name) -> &mut Tenant {
+    pub(super) fn open_tenant(&mut self, tenant: &'a str) -> &mut Tenant {
         let rank = self.tenants.len();
         self.tenants.entry(tenant).or_insert(Tenant { rank, limiter: None })
     }
 
     /// Whether a tenant has reached one of its limits.
-    pub(super) fn is_full_tenant(&self, tenant: Name) -> bool {
+    pub(super) fn is_full_tenant(&self, tenant: &'a str) -> bool {
         let Some(limiter) = self.tenants.get(&tenant).and_then(|tenant| tenant.limiter.as_ref()) else { return false };
         let items = self.due_by_lease.iter().map(|(_, key)| &self.tasks[key]);
         let leased = items.filter(|item| item.tenant == tenant && matches!(item.stage, Stage::Leased { .. }));
@@ -100,23 +107,23 @@ impl Model {
     }
 
     /// Refuses a new task in a full queue, or of a tenant that has reached its quota.
-    pub(super) fn check_room(&self, queue: Queue) -> Result<(), Rejection> {
-        let waiting = self.stats(queue.0, queue.1);
+    pub(super) fn check_room(&self, queue: Queue<'a>) -> Result<(), Rejection> {
+        let waiting = self.depth(queue);
         let waiting = waiting.delayed + waiting.ready.iter().sum::<u64>();
-        let most = self.rules(queue).and_then(|rules| rules.pending);
+        let most = self.rules(queue).and_then(|rules| rules.limits.pending);
         if most.is_some_and(|most| waiting >= most) { Err(Rejection::QueueFull) } else { self.check_quota(queue.0) }
     }
 
     /// Whether a creation would be refused because its queue is full.
-    pub fn is_full(&self, create: &Create) -> bool {
+    pub fn is_full(&self, create: &Create<'a>) -> bool {
         let queue = (create.tenant, create.command);
-        let is_repeat = create.key.is_some_and(|key| self.bound.contains_key(&(queue, key)))
+        let is_repeat = idempotency_key(create).is_some_and(|key| self.bound.contains_key(&(queue, key)))
             || self.answer_of_session(create).is_some();
         !is_repeat && self.check_room(queue) == Err(Rejection::QueueFull)
     }
 
     /// Returns the number of leases of a queue, and their holders: workers with their instances.
-    fn holders(&self, queue: Queue) -> (u64, BTreeSet<(Name, Option<Name>)>) {
+    fn holders(&self, queue: Queue<'a>) -> (u64, BTreeSet<(&'a str, &'a str)>) {
         let leased = self.due_by_lease.iter().filter_map(|(_, key)| {
             let item = &self.tasks[key];
             match item.stage {
@@ -132,7 +139,7 @@ impl Model {
 
     /// Determines who finds the tasks of a queue, after a change. A queue that everyone finds again continues with the
     /// current round.
-    pub(super) fn follow(&mut self, queue: Queue) {
+    pub(super) fn follow(&mut self, queue: Queue<'a>) {
         let Some(numbers) = self.queues.get(&queue) else { return };
         let access = match numbers {
             QueueState { pause: Some(_), .. } => Access::Nobody,
@@ -140,7 +147,7 @@ impl Model {
                 let (leases, holders) = self.holders(queue);
                 if limiter.is_closed(leases) {
                     Access::Nobody
-                } else if limiter.rules.consumers.is_some_and(|most| holders.len() as u64 >= most) {
+                } else if limiter.rules.limits.consumers.is_some_and(|most| holders.len() as u64 >= most) {
                     Access::Holders
                 } else {
                     Access::Everyone
@@ -159,7 +166,7 @@ impl Model {
     }
 
     /// Whether the worker of a claim finds the tasks of a queue.
-    pub(super) fn admits(&self, queue: Queue, claim: &Claim) -> bool {
+    pub(super) fn admits(&self, queue: Queue<'a>, claim: &Claim<'a>) -> bool {
         match self.queues.get(&queue).map(|numbers| numbers.access) {
             None | Some(Access::Nobody) => false,
             Some(Access::Holders) => self.holders(queue).1.contains(&(claim.worker, claim.instance)),
@@ -168,7 +175,7 @@ impl Model {
     }
 
     /// Counts the start of a task.
-    pub(super) fn started(&mut self, queue: Queue) {
+    pub(super) fn started(&mut self, queue: Queue<'a>) {
         let now = self.lease;
         self.open_tenant(queue.0).limiter.iter_mut().for_each(|limiter| limiter.start(now));
         self.open(queue).limiter.iter_mut().for_each(|limiter| limiter.start(now));
@@ -188,7 +195,7 @@ impl Model {
                     self.follow(*queue);
                 }
                 RateScope::Tenant(_, tenant) => {
-                    self.open_tenant(*tenant).limiter.as_mut().expect("it is closed by its rate").closed_until = None;
+                    self.open_tenant(tenant).limiter.as_mut().expect("it is closed by its rate").closed_until = None;
                 }
                 RateScope::Key(task) => self.balance(*task),
             }
@@ -197,12 +204,12 @@ impl Model {
     }
 
     /// Returns what is closed although its rate allows another start, with the time since when it does.
-    pub(super) fn due_openings(&self) -> Vec<(u64, RateScope)> {
+    pub(super) fn due_openings(&self) -> Vec<(u64, RateScope<'a>)> {
         let queues = self.queues.iter().filter_map(|(queue, numbers)| {
             Some((numbers.limiter.as_ref()?.closed_until?, RateScope::Queue(numbers.rank, *queue)))
         });
         let tenants = self.tenants.iter().filter_map(|(tenant, Tenant { rank, limiter })| {
-            Some((limiter.as_ref()?.closed_until?, RateScope::Tenant(*rank, *tenant)))
+            Some((limiter.as_ref()?.closed_until?, RateScope::Tenant(*rank, tenant)))
         });
         let keys = self.waiting_keys().map(|(time, task)| (time, RateScope::Key(task)));
         queues.chain(tenants).chain(keys).filter(|(time, _)| *time <= self.lease).collect()

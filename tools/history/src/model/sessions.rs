@@ -1,44 +1,46 @@
 //! Producer sessions: the floor of each, and the tasks from it on.
 
+use queue::op::{Create, CreationKey};
+use queue::{Outcome, Rejection};
+
+use super::options::content;
 use super::state::{Model, Session};
-use crate::record::{Answer, Create, Options, Rejection};
 
 /// Maximum number of sessions that an operation removes.
 const FORGOTTEN_MAX: usize = 4_096;
 
-impl Model {
+impl<'a> Model<'a> {
     /// Returns the answer to a creation that its session decides: a repeat, or a settled sequence.
-    pub(super) fn answer_of_session(&self, create: &Create) -> Option<Result<Answer, Rejection>> {
-        let key = create.session?;
+    pub(super) fn answer_of_session(&self, create: &Create<'a>) -> Option<Result<Outcome, Rejection>> {
+        let CreationKey::Session { key, .. } = create.key? else { return None };
         let session = self.sessions.get(&(create.tenant, key.session)).filter(|session| self.lease < session.ends)?;
         if key.sequence < session.floor {
             return Some(Err(Rejection::SequenceSettled));
         }
         let (task, request) = session.tasks.get(&key.sequence)?;
         let first = self.task(*task);
-        let plain = |create: &Create| Create { session: None, options: Options::default(), ..create.clone() };
-        Some(if plain(create) == plain(request) {
-            Ok(Answer::Replayed(first))
+        Some(if content(create) == *request {
+            Ok(Outcome::Replayed(first))
         } else {
             Err(Rejection::KeyConflict { first })
         })
     }
 
     /// Adds a new task to its session, if it has one.
-    pub(super) fn add_to_session(&mut self, create: &Create, task: u64) {
-        let Some(key) = create.session else { return };
+    pub(super) fn add_to_session(&mut self, create: &Create<'a>, task: u64) {
+        let Some(CreationKey::Session { key, .. }) = create.key else { return };
         let session = self.sessions.entry((create.tenant, key.session)).or_default();
         if session.ends <= self.lease {
-            *session = Session { id: key.id, first: task, ..Session::default() };
+            *session = Session { first: task, ..Session::default() };
         }
         session.used = self.index;
-        session.ends = session.ends.max(self.lease.saturating_add(self.policy.idempotency_window));
+        session.ends = session.ends.max(self.lease.saturating_add(self.policy.idempotency_window.0));
         session.floor = session.floor.max(key.floor);
-        session.tasks.insert(key.sequence, (task, create.clone()));
+        session.tasks.insert(key.sequence, (task, content(create)));
         session.tasks = session.tasks.split_off(&session.floor);
     }
 
-    pub(super) fn forget_sessions(&mut self, idle_since: u64, keep: u64) -> Answer {
+    pub(super) fn forget_sessions(&mut self, idle_since: u64, keep: u64) -> Outcome {
         let current = self.sessions.iter().filter(|(_, session)| self.lease < session.ends);
         let mut by_use: Vec<_> = current.map(|(name, session)| (session.used, session.first, *name)).collect();
         by_use.sort_unstable();
@@ -46,6 +48,6 @@ impl Model {
         for (.., name) in by_use.into_iter().filter(|(used, ..)| *used <= idle_since) {
             self.sessions.remove(&name);
         }
-        Answer::Done
+        Outcome::Done
     }
 }

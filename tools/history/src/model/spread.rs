@@ -1,33 +1,44 @@
 //! Spread queues. Source: docs/internals/entries.md, "Shard of a queue".
 
+use std::sync::Arc;
+
 use base::rng::mix_all;
+use base::{Millis, ShardId};
+use queue::op::{Create, CreationKey, SetPolicy};
+use queue::queue_policy::QueuePolicy;
+use queue::spread::{Mirror, MirroredPause, Spread};
+use queue::{Op, Outcome, Rejection};
 
 use super::state::{Model, Queue};
-use crate::record::{Answer, Call, Create, Mirror, QueuePolicy, Rejection, Spread};
 
 fn needs_one_shard(rules: &QueuePolicy) -> bool {
-    let count = rules.pending.or(rules.in_flight).or(rules.consumers).or(rules.in_flight_per_key);
-    rules.spread == Some(0) || count.is_some() || rules.rate.or(rules.rate_per_key).is_some()
+    let limits = rules.limits;
+    let count = limits.pending.or(limits.in_flight).or(limits.consumers).or(limits.in_flight_per_key);
+    rules.spread == Some(0) || count.is_some() || limits.rate.or(limits.rate_per_key).is_some()
 }
 
-impl Model {
+impl<'a> Model<'a> {
     /// Rejects a task that belongs to another shard. A repeat never does: it would create a second task there.
-    pub(super) fn check_shard(&self, create: &Create) -> Result<(), Rejection> {
+    pub(super) fn check_shard(&self, create: &Create<'a>) -> Result<(), Rejection> {
         let Some(spread) = self.spread.get(&(create.tenant, create.command)) else { return Ok(()) };
-        let shard = match create.session {
+        let shard = match create.key {
             _ if matches!(self.answer_of_session(create), Some(Ok(_))) => self.shard,
-            _ if create.key.is_some() || create.options.values().ordering_key.is_some() => spread.home,
+            _ if create.options.as_ref().is_some_and(|options| options.ordering_key.is_some()) => spread.home,
             None => self.shard,
-            Some(key) if key.id <= spread.last_key.0 && key.sequence <= spread.last_key.1 => spread.home,
-            Some(key) => {
+            Some(CreationKey::Session { key, .. })
+                if key.session > spread.last_session || key.sequence > spread.last_sequence =>
+            {
                 let count = if key.sequence < 1 << 32 { key.sequence } else { key.sequence >> 32 };
-                (mix_all(&key.id).wrapping_add(count / 128) % u64::from(spread.shards)) as u16
+                let id = u128::from_be_bytes(key.session);
+                let first = mix_all(&[(id >> 64) as u64, id as u64]);
+                ShardId((first.wrapping_add(count / 128) % u64::from(spread.shards)) as u16)
             }
+            Some(_) => spread.home,
         };
         if shard == self.shard { Ok(()) } else { Err(Rejection::WrongShard) }
     }
 
-    pub(super) fn spread_by_policy(&mut self, queue: Queue, rules: &QueuePolicy) -> Result<(), Rejection> {
+    pub(super) fn spread_by_policy(&mut self, queue: Queue<'a>, rules: &QueuePolicy) -> Result<(), Rejection> {
         if self.spread.contains_key(&queue) && needs_one_shard(rules) {
             return Err(Rejection::IsSpread);
         }
@@ -35,59 +46,64 @@ impl Model {
         Ok(())
     }
 
-    pub(super) fn spread_if_new(&mut self, queue: Queue, shards: u16) -> Answer {
+    pub(super) fn spread_if_new(&mut self, queue: Queue<'a>, shards: u16) -> Outcome {
         let is_new = self.stats(queue.0, queue.1).totals.created == 0;
         if is_new && !self.rules(queue).is_some_and(needs_one_shard) && self.begin_spreading(queue, shards) {
             self.send_mirrors(queue);
         }
-        Answer::Done
+        Outcome::Done
     }
 
-    fn begin_spreading(&mut self, queue: Queue, shards: u16) -> bool {
+    fn begin_spreading(&mut self, queue: Queue<'a>, shards: u16) -> bool {
         if shards < 2 || self.spread.contains_key(&queue) {
             return false;
         }
         self.open(queue);
         let sessions =
             self.sessions.iter().filter(|((tenant, _), session)| *tenant == queue.0 && self.lease < session.ends);
-        let id = sessions.clone().map(|(_, session)| session.id).max();
-        let sequence = sessions.flat_map(|(_, session)| session.tasks.keys().copied()).max();
-        let last_key = (id.unwrap_or_default(), sequence.unwrap_or_default());
-        self.spread.insert(queue, Spread { home: self.shard, shards, last_key });
+        let last_session = sessions.clone().map(|((_, id), _)| *id).max().unwrap_or_default();
+        let last_sequence = sessions.flat_map(|(_, session)| session.tasks.keys().copied()).max().unwrap_or_default();
+        self.spread.insert(queue, Spread { home: self.shard, shards, last_session, last_sequence });
         true
     }
 
-    /// Informs the other shards after `call` has succeeded, if it concerns a whole queue.
-    pub(super) fn mirror_change(&mut self, call: &Call) {
-        if let Call::Pause { tenant, command, .. }
-        | Call::Resume { tenant, command }
-        | Call::SetPolicy { tenant, command, .. }
-        | Call::DeleteQueue { tenant, command } = *call
+    /// Informs the other shards after `op` has succeeded, if it concerns a whole queue.
+    pub(super) fn mirror_change(&mut self, op: &Op<'a>) {
+        if let Op::Pause { tenant, command, .. }
+        | Op::Resume { tenant, command }
+        | Op::SetPolicy(SetPolicy { tenant, command, .. })
+        | Op::DeleteQueue { tenant, command, .. } = *op
         {
             self.send_mirrors((tenant, command));
         }
     }
 
-    fn send_mirrors(&mut self, queue: Queue) {
+    fn send_mirrors(&mut self, queue: Queue<'a>) {
         let Some(spread) = self.spread.get(&queue).copied().filter(|spread| spread.home == self.shard) else { return };
         let pause = self.queues.get(&queue).and_then(|state| state.pause);
-        let pause = pause.map(|(end, reason)| (end.map(|end| end.saturating_sub(self.lease)), reason));
-        let mirror = Call::Mirror(Box::new(Mirror { queue, spread, rules: self.rules(queue).cloned(), pause }));
-        for shard in (0..spread.shards).filter(|shard| *shard != spread.home) {
+        let pause = pause.map(|(end, reason)| MirroredPause {
+            remaining: end.map(|end| Millis(end.saturating_sub(self.lease))),
+            reason,
+            by: "",
+        });
+        let ((tenant, command), policy) = (queue, self.rules(queue).cloned().map(Arc::new));
+        let mirror = Op::Mirror(Mirror { tenant, command, spread, policy, pause });
+        for shard in (0..spread.shards).map(ShardId).filter(|shard| *shard != spread.home) {
             self.exchange.send((shard, mirror.clone()));
             if !self.queues.contains_key(&queue) {
-                self.exchange.send((shard, Call::DeleteQueue { tenant: queue.0, command: queue.1 }));
+                self.exchange.send((shard, Op::DeleteQueue { tenant, command, by: "" }));
             }
         }
     }
 
-    pub(super) fn adopt_mirror(&mut self, mirror: &Mirror) -> Result<Answer, Rejection> {
-        self.spread.insert(mirror.queue, mirror.spread);
-        self.rule(mirror.queue, mirror.rules.as_ref(), None)?;
+    pub(super) fn adopt_mirror(&mut self, mirror: &Mirror<'a>) -> Result<Outcome, Rejection> {
+        let queue = (mirror.tenant, mirror.command);
+        self.spread.insert(queue, mirror.spread);
+        self.rule(queue, mirror.policy.as_deref(), None)?;
         match mirror.pause {
-            Some((remaining, reason)) => drop(self.pause(mirror.queue, remaining, reason)),
-            None => self.end_pause(mirror.queue),
+            Some(MirroredPause { remaining, reason, .. }) => drop(self.pause(queue, remaining, reason)),
+            None => self.end_pause(queue),
         }
-        Ok(Answer::Done)
+        Ok(Outcome::Done)
     }
 }

@@ -1,10 +1,11 @@
 //! Steps of the schedule clock.
 
+use queue::Outcome;
+
 use super::Model;
 use super::state::Slice;
-use crate::record::Answer;
 
-impl Model {
+impl Model<'_> {
     /// Returns the time at which a slice is deleted.
     pub(super) fn end_of(&self, slice: &Slice) -> u64 {
         slice.drops.unwrap_or_else(|| slice.closes.saturating_add(self.kept(slice.kind)))
@@ -12,20 +13,20 @@ impl Model {
 
     /// Keeps the tasks that a step of `by` ms brings within a day of their deletion for the rest of their time, up to
     /// a day, on the lease clock.
-    pub(super) fn postpone_deletion(&mut self, by: u64) -> Answer {
+    pub(super) fn postpone_deletion(&mut self, by: u64) -> Outcome {
         const DAY: u64 = 86_400_000;
         for place in 0..self.slices.len() {
             let rest = self.end_of(&self.slices[place]).saturating_sub(self.schedule);
             if rest > 0 && rest <= by.saturating_add(DAY) {
-                let keyed = (self.lease + rest.min(DAY)).saturating_sub(self.policy.idempotency_window);
+                let keyed = (self.lease + rest.min(DAY)).saturating_sub(self.policy.idempotency_window.0);
                 self.slices[place].last_keyed = self.slices[place].last_keyed.max(Some(keyed));
             }
         }
-        Answer::Done
+        Outcome::Done
     }
 
     /// Sets the schedule clock to that of the entry. No task is kept longer than one that ends now.
-    pub(super) fn reset_time(&mut self) -> Answer {
+    pub(super) fn reset_time(&mut self) -> Outcome {
         self.schedule = self.stamped;
         for place in 0..self.slices.len() {
             let kept = self.kept(self.slices[place].kind);
@@ -34,6 +35,6 @@ impl Model {
                 self.slices[place].drops = Some(latest);
             }
         }
-        Answer::Done
+        Outcome::Done
     }
 }

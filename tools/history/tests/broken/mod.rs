@@ -2,11 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use base::{Millis, Position, ShardId};
+use history::modelled::{NO_TIME, blank_task, created, new_operation, paused};
 use history::record::{
-    Answer, Body, BulkAction, BulkStart, BulkState, BulkStep, Call, Consistency, Create, Credential, Digest, Entry,
-    Export, Grant, KeyBinding, Line, Logged, Name, Op, Outcome, Position, Progress, ReadyAt, Refusal, Rejection, State,
-    Task, Token, View, Work,
+    Answer, Body, Call, Consistency, Encoded, Entry, Export, KeyBinding, Line, Logged, Observation, Received, Refusal,
+    Work, decode,
 };
+use queue::bulk::{BulkKind, BulkStep, Operation};
+use queue::op::{Create, Credential, End, ReadyAt};
+use queue::outcome::{Created, Grant};
+use queue::{LeaseToken, Op, Outcome, Payload, Query, Rejection, State, TaskId, TaskKey, TaskView};
+
+use crate::good::{plan, position};
 
 /// The fault, the violated property, and the function that applies the fault. The function returns false if the history
 /// has no suitable operation.
@@ -19,8 +26,8 @@ pub(crate) const WAYS: &[Way] = &[
     ("a created task is missing in every export", "S1", |lines| {
         let mut lost = None;
         exports(lines, |export| {
-            let task = *lost.get_or_insert(export.tasks[0].task);
-            export.tasks.retain(|view| view.task != task);
+            let task = *lost.get_or_insert(export.tasks[0].id);
+            export.tasks.retain(|view| view.id != task);
         });
         true
     }),
@@ -30,28 +37,28 @@ pub(crate) const WAYS: &[Way] = &[
         number.is_some()
     }),
     ("the entry of an acknowledged creation was replaced by another leader's", "I1", |lines| {
-        change(lines, is_plain_creation, |at, _| at.term += 1)
+        change(lines, is_plain_creation, |at, _| at.term.0 += 1)
     }),
     ("a read does not find an existing task", "S1", |lines| {
-        change(lines, |op| matches!(read(op), Some(Answer::Found(_))), |_, answer| *answer = Answer::Missing)
+        change_answer(lines, |op| matches!(read(op), Some(Answer::Found(_))), |_, answer| *answer = Answer::Missing)
     }),
     ("a read finds a task that no client created", "S2", |lines| {
-        change(
+        change_answer(
             lines,
             |op| matches!(read(op), Some(Answer::Found(_))),
             |_, answer| {
                 let Answer::Found(view) = answer else { return };
-                view.payload = Digest(77);
+                view.payload = wrong_payload();
             },
         )
     }),
     ("the log has an operation that no client sent", "S2", |lines| {
-        let call = answered(lines).find(|op| is_plain_creation(op)).map(|op| op.call.clone());
+        let call = answered(lines).find(|op| is_plain_creation(op)).map(encoded);
         let Some(call) = call else { return false };
         let mut first = None;
         bodies(lines, |key, body| {
             if *first.get_or_insert(key) == key {
-                body.operations.push(Logged { number: 99_999_999, part: 0, call: call.clone() });
+                body.operations.push(Logged { number: 99_999_999, part: 0, op: call.clone() });
             }
         });
         true
@@ -60,8 +67,8 @@ pub(crate) const WAYS: &[Way] = &[
         let number = answered(lines).find(|op| is_plain_creation(op)).map(|op| op.number);
         bodies(lines, |_, body| {
             for logged in body.operations.iter_mut().filter(|logged| Some(logged.number) == number) {
-                if let Call::Create(create) = &mut logged.call {
-                    create.payload = Digest(5);
+                if let Op::Create(create) = logged.op.op() {
+                    logged.op = Encoded::of(&Op::Create(Create { payload: b"wrong", ..create }));
                 }
             }
         });
@@ -70,13 +77,14 @@ pub(crate) const WAYS: &[Way] = &[
     ("a node has a task that no operation created", "S2", |lines| {
         exports(lines, |export| {
             let mut view = export.tasks[0].clone();
-            view.task.key = u64::MAX >> 2;
+            view.id.key.0 = u64::MAX >> 2;
             export.tasks.push(view);
         });
         true
     }),
     ("two results of one task are accepted", "S3", |lines| {
-        let ended = completed(lines);
+        let before = lines.clone();
+        let ended = completed(&before);
         change(
             lines,
             |op| {
@@ -84,27 +92,27 @@ pub(crate) const WAYS: &[Way] = &[
                     && ends(op)
                         .is_some_and(|(task, by)| matches!(by, Credential::Token(_)) && ended.contains(&(task, by)))
             },
-            |_, answer| *answer = Answer::Finished { attempt: 1 },
+            |_, answer| *answer = Outcome::Finished { at: NO_TIME, attempt: 1 },
         )
     }),
     ("a node stores another result than the accepted one", "S3", |lines| {
-        export_task(lines, |view| view.state == State::Completed, |view| view.result = Some(Digest(1)))
+        export_task(lines, |view| view.state == State::Completed, |view| view.result = Some(b"wrong"[..].into()))
     }),
     ("a completion is accepted while another worker holds the task", "S4", |lines| {
         change(
             lines,
-            |op| ends(op).is_some() && is(op, &Answer::Rejected(Rejection::LeaseLost { held: true })),
-            |_, answer| *answer = Answer::Finished { attempt: 1 },
+            |op| ends(op).is_some() && is(op, &Outcome::Rejected(Rejection::LeaseLost { held: true })),
+            |_, answer| *answer = Outcome::Finished { at: NO_TIME, attempt: 1 },
         )
     }),
     ("a lease is extended by a forged token", "S4", |lines| {
         change(
             lines,
             |op| {
-                matches!(&op.call, Call::Extend { lease, .. } if lease.by == Credential::Forged)
-                    && is(op, &Answer::Rejected(Rejection::LeaseLost { held: true }))
+                matches!(&op.call.op(), Some(Op::Extend { lease, .. }) if lease.credential == Credential::Unknown)
+                    && is(op, &Outcome::Rejected(Rejection::LeaseLost { held: true }))
             },
-            |_, answer| *answer = Answer::Extended { remaining: 10, cancel_requested: false },
+            |_, answer| *answer = Outcome::Extended { remaining: Millis(10), until: NO_TIME, cancel_requested: false },
         )
     }),
     ("one token names two grants", "S4", |lines| {
@@ -118,29 +126,30 @@ pub(crate) const WAYS: &[Way] = &[
         )
     }),
     ("a task is granted again before its lease can have expired", "S5", |lines| {
-        let expired = Digest::of(b"LEASE_EXPIRED");
-        let Some((place, task)) = find_grant(lines, |grant| grant.task.error == expired && grant.task.attempts == 2)
+        let Some((place, task)) =
+            find_grant(lines, |grant| &*grant.task.error == "LEASE_EXPIRED" && grant.task.attempts == 2)
         else {
             return false;
         };
         // The answer to the first grant, whose lease expired.
         let before = answered(lines)
-            .filter(|op| grants(op).is_some_and(|grants| grants.iter().any(|grant| grant.task.task == task)))
+            .filter(|op| grants(op).is_some_and(|grants| grants.iter().any(|grant| grant.task.id == task)))
             .map(|op| op.t1.unwrap_or_default())
             .next();
         move_to(lines, place, before.unwrap_or_default() + 1);
         true
     }),
     ("a delayed task is granted before its time", "S11", |lines| {
-        let delayed: BTreeMap<Task, u64> = answered(lines)
-            .filter_map(|op| match (&op.call, answer(op)) {
-                (Call::Create(Create { schedule: ReadyAt::After(10..), .. }), Some(Answer::Created { task, .. })) => {
-                    Some((*task, op.t1?))
-                }
+        let delayed: BTreeMap<TaskId, u64> = answered(lines)
+            .filter_map(|op| match (&op.call.op(), answer(op)) {
+                (
+                    Some(Op::Create(Create { schedule: ReadyAt::After(Millis(10..)), .. })),
+                    Some(Outcome::Created(Created { id: task, .. })),
+                ) => Some((*task, op.t1?)),
                 _ => None,
             })
             .collect();
-        let first = |grant: &Grant| grant.token.attempt == 1 && delayed.contains_key(&grant.task.task);
+        let first = |grant: &Grant| grant.token.attempt == 1 && delayed.contains_key(&grant.task.id);
         let Some((place, task)) = find_grant(lines, first) else { return false };
         move_to(lines, place, delayed[&task] + 1);
         true
@@ -149,17 +158,17 @@ pub(crate) const WAYS: &[Way] = &[
         let Some(Line::Work(work)) = lines.iter().find(|line| matches!(line, Line::Work(_))).cloned() else {
             return false;
         };
-        let token = Token { attempt: work.token.attempt + 1, ..work.token };
-        lines.push(Line::Work(Work { token, worker: Name(9), ..work }));
+        let token = LeaseToken { attempt: work.token.attempt + 1, ..work.token };
+        lines.push(Line::Work(Work { token, worker: "stranger".into(), ..work }));
         true
     }),
     ("a repeated creation makes a second task", "S7", |lines| {
         change(
             lines,
-            |op| matches!(answer(op), Some(Answer::Replayed(_))),
+            |op| matches!(answer(op), Some(Outcome::Replayed(_))),
             |_, answer| {
-                if let Answer::Replayed(first) = answer {
-                    *answer = Answer::Created { task: Task { key: first.key + 1, ..*first }, max_attempts: 3 };
+                if let Outcome::Replayed(first) = answer {
+                    *answer = created(TaskId { key: TaskKey(first.key.0 + 1), ..*first }, 3);
                 }
             },
         )
@@ -167,44 +176,42 @@ pub(crate) const WAYS: &[Way] = &[
     ("a repeated creation is answered with another task", "S7", |lines| {
         change(
             lines,
-            |op| matches!(answer(op), Some(Answer::Replayed(_))),
+            |op| matches!(answer(op), Some(Outcome::Replayed(_))),
             |_, answer| {
-                if let Answer::Replayed(first) = answer {
-                    first.key += 1;
+                if let Outcome::Replayed(first) = answer {
+                    first.key.0 += 1;
                 }
             },
         )
     }),
     ("a key is still bound after its window", "S7", |lines| {
         exports(lines, |export| {
-            let View { tenant, command, task, .. } = export.tasks[0];
-            export.keys.push(KeyBinding { tenant, command, key: Name(1_000), task });
+            export.keys.push(KeyBinding { scope: [1; 16], task: export.tasks[0].id });
         });
         true
     }),
     ("an operation takes effect twice", "S8", |lines| {
-        let Some((number, call)) =
-            answered(lines).find(|op| is_plain_creation(op)).map(|op| (op.number, op.call.clone()))
+        let Some((number, call)) = answered(lines).find(|op| is_plain_creation(op)).map(|op| (op.number, encoded(op)))
         else {
             return false;
         };
         let mut later = None;
         bodies(lines, |key, body| {
             if key.1 > 60 && *later.get_or_insert(key) == key {
-                body.operations.push(Logged { number, part: 0, call: call.clone() });
+                body.operations.push(Logged { number, part: 0, op: call.clone() });
             }
         });
         later.is_some()
     }),
     ("a waiting claim is granted tasks by an entry before the one that is answered", "S8", |lines| {
-        let granted = |op: &&Op| grants(op).is_some_and(|grants| !grants.is_empty());
-        let claims: Vec<Call> = answered(lines).filter(granted).map(|op| op.call.clone()).collect();
+        let granted = |op: &&Observation| grants(op).is_some_and(|grants| !grants.is_empty());
+        let claims: Vec<Encoded> = answered(lines).filter(granted).map(encoded).collect();
         // Use an operation that is the first of its entry, so that the task was available at the end of the preceding
         // entry.
         let mut before = None;
         let mut found = None;
         bodies(lines, |key, body| {
-            let first = body.operations.first().filter(|logged| claims.contains(&logged.call));
+            let first = body.operations.first().filter(|logged| claims.contains(&logged.op));
             if let (None, Some(before), Some(first)) = (&found, before, first) {
                 found = Some((before, first.clone()));
             }
@@ -222,10 +229,12 @@ pub(crate) const WAYS: &[Way] = &[
         let mut closed = Vec::new();
         let mut found = None;
         for (place, op) in ops(lines) {
-            let (Call::Nack { lease, .. } | Call::Release { lease, .. }) = &op.call else { continue };
-            match (lease.by, answer(op)) {
-                (Credential::Token(token), Some(Answer::Retried { .. } | Answer::Released)) => closed.push(token),
-                (Credential::Token(token), Some(Answer::Rejected(Rejection::LeaseLost { held: false })))
+            let Some(Op::EndAttempt { lease, end: End::Retry { .. } | End::Release { .. } }) = op.call.op() else {
+                continue;
+            };
+            match (lease.credential, answer(op)) {
+                (Credential::Token(token), Some(Outcome::Retried { .. } | Outcome::Released)) => closed.push(token),
+                (Credential::Token(token), Some(Outcome::Rejected(Rejection::LeaseLost { held: false })))
                     if closed.contains(&token) =>
                 {
                     found = Some(place);
@@ -233,7 +242,9 @@ pub(crate) const WAYS: &[Way] = &[
                 _ => {}
             }
         }
-        found.is_some_and(|place| answer_with(lines, place, Answer::Retried { delay: 3, attempts: 1 }))
+        found.is_some_and(|place| {
+            answer_with(lines, place, Answer::Applied(Outcome::Retried { delay: Millis(3), attempts: 1 }))
+        })
     }),
     ("an attempt is counted twice", "S9", |lines| {
         change(
@@ -248,12 +259,13 @@ pub(crate) const WAYS: &[Way] = &[
         )
     }),
     ("an expired lease gives its attempt back", "S9", |lines| {
-        let expired = Digest::of(b"LEASE_EXPIRED");
-        let Some((place, task)) = find_grant(lines, |grant| grant.task.error == expired) else { return false };
+        let Some((place, task)) = find_grant(lines, |grant| &*grant.task.error == "LEASE_EXPIRED") else {
+            return false;
+        };
         if let Line::Op(op) = &mut lines[place]
-            && let Outcome::Answered { answer: Answer::Claimed(grants), .. } = &mut op.outcome
+            && let Received::Answered { answer: Answer::Applied(Outcome::Claimed(grants)), .. } = &mut op.outcome
         {
-            let grant = grants.iter_mut().find(|grant| grant.task.task == task).expect("it was found");
+            let grant = grants.iter_mut().find(|grant| grant.task.id == task).expect("it was found");
             grant.task.attempts -= 1;
             grant.token.attempt -= 1;
         }
@@ -262,15 +274,15 @@ pub(crate) const WAYS: &[Way] = &[
     ("the last attempt fails, but the task stays live", "S10", |lines| {
         change(
             lines,
-            |op| matches!(answer(op), Some(Answer::Deadlettered { .. })),
-            |_, answer| *answer = Answer::Retried { delay: 5, attempts: 3 },
+            |op| matches!(answer(op), Some(Outcome::DeadLettered { .. })),
+            |_, answer| *answer = Outcome::Retried { delay: Millis(5), attempts: 3 },
         )
     }),
     ("a task is dead-lettered with attempts left", "S10", |lines| {
         change(
             lines,
-            |op| matches!(answer(op), Some(Answer::Retried { .. })),
-            |_, answer| *answer = Answer::Deadlettered { attempts: 1 },
+            |op| matches!(answer(op), Some(Outcome::Retried { .. })),
+            |_, answer| *answer = Outcome::DeadLettered { attempts: 1 },
         )
     }),
     ("a dead task is not among the dead", "S10", |lines| {
@@ -299,20 +311,20 @@ pub(crate) const WAYS: &[Way] = &[
     }),
     ("a claim takes a task from a paused queue", "S12", |lines| {
         // Move a pause in the log to before a claim that took a task from the queue.
-        let paused = |op: &Op| match (&op.call, answer(op), &op.outcome) {
-            (Call::Pause { tenant, command, .. }, Some(Answer::Done), Outcome::Answered { at, .. }) => {
-                Some((*tenant, *command, *at))
+        let pause_of = |op: &Observation| match (&op.call.op(), answer(op), &op.outcome) {
+            (Some(Op::Pause { tenant, command, .. }), Some(Outcome::Done), Received::Answered { at, .. }) => {
+                Some((tenant.to_string(), command.to_string(), *at))
             }
             _ => None,
         };
-        let pauses: Vec<_> = answered(lines).filter_map(paused).collect();
+        let pauses: Vec<_> = answered(lines).filter_map(pause_of).collect();
         let mut found = None;
         for (tenant, command, at) in pauses {
-            let in_queue = |grant: &&Grant| (grant.task.tenant, grant.task.command) == (tenant, command);
+            let in_queue = |grant: &&Grant| *grant.task.tenant == *tenant && *grant.task.command == *command;
             let next = answered(lines).filter_map(|op| match &op.outcome {
-                Outcome::Answered { at: other, .. } if other.shard == at.shard && other.index < at.index => {
+                Received::Answered { at: other, .. } if other.shard.0 == at.shard.0 && other.index.0 < at.index.0 => {
                     let grant = grants(op)?.iter().find(in_queue)?;
-                    Some((other.index, grant.task.task))
+                    Some((other.index.0, grant.task.id))
                 }
                 _ => None,
             });
@@ -321,55 +333,56 @@ pub(crate) const WAYS: &[Way] = &[
         let Some((at, index, _)) = found else { return false };
         let mut pause = None;
         bodies(lines, |key, body| {
-            if key == (at.shard, at.index) {
-                let place = body.operations.iter().position(|logged| matches!(logged.call, Call::Pause { .. }));
+            if key == (at.shard.0, at.index.0) {
+                let place = body.operations.iter().position(|logged| matches!(logged.op.op(), Op::Pause { .. }));
                 pause = place.map(|place| body.operations.remove(place));
             }
         });
         let Some(pause) = pause else { return false };
         let number = pause.number;
         bodies(lines, |key, body| {
-            if key == (at.shard, index) {
+            if key == (at.shard.0, index) {
                 body.operations.insert(0, pause.clone());
             }
         });
-        let term = term_at(lines, at.shard, index);
+        let term = term_at(lines, at.shard.0, index);
         for line in lines.iter_mut() {
             if let Line::Op(op) = line
                 && op.number == number
-                && let Outcome::Answered { at, .. } = &mut op.outcome
+                && let Received::Answered { at, .. } = &mut op.outcome
             {
-                at.index = index;
-                at.term = term;
+                at.index.0 = index;
+                at.term.0 = term;
             }
         }
         true
     }),
     ("a queue is shown as paused after its time", "I6", |lines| {
-        exports(lines, |export| export.queues[0].pause = Some(Digest(1)));
+        exports(lines, |export| export.queues[0].pause = Some(paused("wrong")));
         true
     }),
     ("a leased task is edited", "S4", |lines| {
-        let views: BTreeMap<Task, View> =
-            answered(lines).filter_map(grants).flatten().map(|grant| (grant.task.task, grant.task.clone())).collect();
-        let found = ops(lines).find_map(|(place, op)| match &op.call {
-            Call::Edit(edit) if is(op, &Answer::Rejected(Rejection::IsLeased)) => {
-                Some((place, views.get(&edit.task)?.clone()))
-            }
+        let views: BTreeMap<TaskId, TaskView> =
+            answered(lines).filter_map(grants).flatten().map(|grant| (grant.task.id, grant.task.clone())).collect();
+        let found = ops(lines).find_map(|(place, op)| match &op.call.op() {
+            Some(Op::Edit(edit)) if is(op, &Outcome::Rejected(Rejection::IsLeased)) => Some((
+                place,
+                views.values().find(|view| (view.id.shard, view.id.key) == (shard(op), edit.task))?.clone(),
+            )),
             _ => None,
         });
-        found.is_some_and(|(place, view)| answer_with(lines, place, Answer::Edited(Box::new(view))))
+        found.is_some_and(|(place, view)| answer_with(lines, place, Answer::Applied(Outcome::Edited(Box::new(view)))))
     }),
     ("an edited task keeps its payload", "S2", |lines| {
         change(
             lines,
             |op| {
-                matches!(&op.call, Call::Edit(edit) if edit.payload.is_some())
-                    && matches!(answer(op), Some(Answer::Edited(_)))
+                matches!(&op.call.op(), Some(Op::Edit(edit)) if edit.payload.is_some())
+                    && matches!(answer(op), Some(Outcome::Edited(_)))
             },
             |_, answer| {
-                if let Answer::Edited(view) = answer {
-                    view.payload = Digest(9);
+                if let Outcome::Edited(view) = answer {
+                    view.payload = wrong_payload();
                 }
             },
         )
@@ -377,10 +390,10 @@ pub(crate) const WAYS: &[Way] = &[
     ("an amended dead task keeps its payload", "S2", |lines| {
         change(
             lines,
-            |op| matches!(&op.call, Call::Amend(_)) && matches!(answer(op), Some(Answer::Edited(_))),
+            |op| matches!(&op.call.op(), Some(Op::Amend(_))) && matches!(answer(op), Some(Outcome::Edited(_))),
             |_, answer| {
-                if let Answer::Edited(view) = answer {
-                    view.payload = Digest(9);
+                if let Outcome::Edited(view) = answer {
+                    view.payload = wrong_payload();
                 }
             },
         )
@@ -389,11 +402,11 @@ pub(crate) const WAYS: &[Way] = &[
         change(
             lines,
             |op| {
-                matches!(&op.call, Call::Edit(edit) if edit.priority.is_some())
-                    && matches!(answer(op), Some(Answer::Edited(_)))
+                matches!(&op.call.op(), Some(Op::Edit(edit)) if edit.priority.is_some())
+                    && matches!(answer(op), Some(Outcome::Edited(_)))
             },
             |_, answer| {
-                if let Answer::Edited(view) = answer {
+                if let Outcome::Edited(view) = answer {
                     view.priority ^= 1;
                 }
             },
@@ -402,49 +415,49 @@ pub(crate) const WAYS: &[Way] = &[
     ("a redriven task has another payload than requested", "S2", |lines| {
         change(
             lines,
-            |op| matches!(answer(op), Some(Answer::Redriven(_))),
+            |op| matches!(answer(op), Some(Outcome::Redriven(_))),
             |_, answer| {
-                if let Answer::Redriven(view) = answer {
-                    view.payload = Digest(9);
+                if let Outcome::Redriven(view) = answer {
+                    view.payload = wrong_payload();
                 }
             },
         )
     }),
     ("a bulk operation processes a task twice", "S8", |lines| {
-        change_step(lines, |step| !step.items.is_empty(), |step| step.items.push(step.items[0].clone()))
+        change_step(lines, |step| !step.items.is_empty(), |step| step.items.push(step.items[0]))
     }),
     ("a bulk operation processes a task that does not match its filter", "S2", |lines| {
-        change_step(
+        change_item(
             lines,
-            |step| matches!(step.items[..], [Call::Delete(_), ..]),
-            |step| {
-                if let Call::Delete(delete) = &mut step.items[0] {
-                    delete.task.key += 3;
+            |item| matches!(item, Op::Delete(_)),
+            |item| {
+                if let Op::Delete(delete) = item {
+                    delete.task.0 += 3;
                 }
             },
         )
     }),
     ("a bulk operation performs another action than requested", "S2", |lines| {
-        change_step(
+        change_item(
             lines,
-            |step| matches!(step.items[..], [Call::Cancel { .. }, ..]),
-            |step| {
-                if let Call::Cancel { force, .. } = &mut step.items[0] {
+            |item| matches!(item, Op::Cancel { .. }),
+            |item| {
+                if let Op::Cancel { force, .. } = item {
                     *force = !*force;
                 }
             },
         )
     }),
     ("a bulk operation ends without processing a matching task", "S13", |lines| {
-        change_step(lines, |step| step.last && step.items.len() > 1, |step| step.items.clear())
+        change_step(lines, |step| step.is_last && step.items.len() > 1, |step| step.items.clear())
     }),
     ("a bulk operation counts a task that does not match", "I6", |lines| {
-        change_step(lines, |step| step.last && step.counted > 0, |step| step.counted += 1_000)
+        change_step(lines, |step| step.is_last && step.counted > 0, |step| step.counted += 1_000)
     }),
     ("a bulk operation reports wrong numbers", "I6", |lines| {
-        change(
+        change_answer(
             lines,
-            |op| matches!(answer(op), Some(Answer::Operations(all)) if all.iter().any(|progress| progress.changed > 0)),
+            |op| matches!(read(op), Some(Answer::Operations(all)) if all.iter().any(|progress| progress.changed > 0)),
             |_, answer| {
                 if let Answer::Operations(all) = answer {
                     all.iter_mut().for_each(|progress| progress.changed *= 2);
@@ -458,29 +471,12 @@ pub(crate) const WAYS: &[Way] = &[
     }),
     ("a bulk operation never ends", "L4", |lines| {
         // The history is valid except for a bulk operation that starts at the very end.
-        let tenant = Name(77);
-        let begin = BulkStart {
-            tenant,
-            operation: 7,
-            action: BulkAction::PurgeDead,
-            commands: Vec::new(),
-            states: vec![State::Dead],
-            attempts: None,
-            priority: None,
-            dry_run: false,
-            all: true,
-        };
-        let progress = Progress {
-            tenant,
-            operation: 7,
-            state: BulkState::Running,
-            steps: 0,
-            processed: 0,
-            changed: 0,
-            skipped: 0,
-            expected: Some(0),
-            samples: Vec::new(),
-        };
+        let (id, plan) = ([7; 16], plan("stranger", BulkKind::DeadPurge));
+        let begin = Encoded::of(&Op::BulkStart(plan.begin(id, b"", true, "")));
+        let progress = Operation { estimated_total: Some(0), ..new_operation("stranger", id, plan.kind) };
+        if let Some(Line::Run(run)) = lines.iter_mut().find(|line| matches!(line, Line::Run(_))) {
+            run.plans.insert(id, plan);
+        }
         let logs = lines.iter().filter_map(|line| match line {
             Line::Log(entry) if entry.shard == 0 => Some(&**entry),
             _ => None,
@@ -489,19 +485,19 @@ pub(crate) const WAYS: &[Way] = &[
         let last = by_index.values().next_back().map(|entry| (entry.index, entry.term));
         let clocks = by_index.values().rev().find_map(|entry| entry.body.clone());
         let (Some((index, term)), Some(clocks)) = (last, clocks) else { return false };
-        let at = Position { shard: 0, term, index: index + 1 };
-        let logged = Logged { number: 99_999_996, part: 0, call: Call::BulkStart(Box::new(begin.clone())) };
-        let body = Body { proposed_in: at.term, operations: vec![logged], ..clocks };
-        let entry = Entry { node: 1, shard: 0, index: at.index, term: at.term, digest: Digest(4), body: Some(body) };
+        let at = position(0, term, index + 1);
+        let logged = Logged { number: 99_999_996, part: 0, op: begin.clone() };
+        let body = Body { proposed_in: at.term.0, operations: vec![logged], ..clocks };
+        let entry = Entry { node: 1, shard: 0, index: at.index.0, term: at.term.0, digest: 4, body: Some(body) };
         lines.push(Line::Log(Box::new(entry)));
         exports(lines, |export| {
-            if export.at.shard == 0 {
+            if export.at.shard.0 == 0 {
                 export.at = at;
                 export.operations.push(progress.clone());
             }
         });
         let end = answered(lines).filter_map(|op| op.t1).max().unwrap_or_default();
-        lines.push(Line::Op(Box::new(Op {
+        lines.push(Line::Op(Box::new(Observation {
             number: 99_999_996,
             part: 0,
             client: STRANGER,
@@ -509,8 +505,8 @@ pub(crate) const WAYS: &[Way] = &[
             node: 1,
             t0: end + 1,
             t1: Some(end + 2),
-            call: Call::BulkStart(Box::new(begin)),
-            outcome: Outcome::Answered { at, answer: Answer::Done },
+            call: Call::Write(ShardId(0), begin),
+            outcome: Received::Answered { at, answer: Answer::Applied(Outcome::Done) },
         })));
         true
     }),
@@ -518,11 +514,11 @@ pub(crate) const WAYS: &[Way] = &[
         change(
             lines,
             |op| grants(op).is_some_and(|grants| grants.len() == 1),
-            |_, answer| *answer = Answer::Claimed(Box::default()),
+            |_, answer| *answer = Outcome::Claimed(Vec::new()),
         )
     }),
     ("a read shows an older state", "S14", |lines| {
-        change(
+        change_answer(
             lines,
             |op| matches!(read(op), Some(Answer::Found(view)) if view.state == State::Leased),
             |_, answer| {
@@ -533,44 +529,45 @@ pub(crate) const WAYS: &[Way] = &[
     }),
     ("a linearizable read does not reflect an acknowledged operation", "S14", |lines| {
         // Skip tasks that had ended long before, because they look the same at the earlier position.
-        let old = |op: &Op| match (&op.call, &op.outcome) {
+        let old = |op: &Observation| match (&op.call, &op.outcome) {
             (
-                Call::Read { level: Consistency::Linearizable, .. },
-                Outcome::Answered { at, answer: Answer::Found(view) },
-            ) => view.ended_at.is_some_and(|ended| ended + 40 < at.index).then_some(*at),
+                Call::Read(Query::Task { .. }, Consistency::Linearizable),
+                Received::Answered { at, answer: Answer::Found(view) },
+            ) => view.ended_at.is_some_and(|ended| ended.0 + 40 < at.index.0).then_some(*at),
             _ => None,
         };
         let Some((place, at)) = ops(lines).find_map(|(place, op)| Some((place, old(op)?))) else { return false };
-        let index = at.index - 20;
-        let term = term_at(lines, at.shard, index);
+        let index = at.index.0 - 20;
+        let term = term_at(lines, at.shard.0, index);
         if let Line::Op(op) = &mut lines[place]
-            && let Outcome::Answered { at, .. } = &mut op.outcome
+            && let Received::Answered { at, .. } = &mut op.outcome
         {
             op.client = STRANGER;
-            *at = Position { index, term, ..*at };
+            *at = position(at.shard.0, term, index);
         }
         true
     }),
     ("a read is answered from an earlier entry than requested", "S15", |lines| {
-        let found = ops(lines).find(|(_, op)| matches!(op.call, Call::Read { level: Consistency::AtLeast(_), .. }));
+        let found =
+            ops(lines).find(|(_, op)| matches!(op.call, Call::Read(Query::Task { .. }, Consistency::AtLeast(_))));
         let Some((place, _)) = found.filter(|(_, op)| read(op).is_some()) else { return false };
         if let Line::Op(op) = &mut lines[place]
-            && let Call::Read { level, .. } = &mut op.call
+            && let Call::Read(_, level) = &mut op.call
         {
             *level = Consistency::AtLeast(u64::MAX);
         }
         true
     }),
     ("positions decrease within a session", "S15", |lines| {
-        let late = |op: &Op| {
-            matches!(&op.outcome, Outcome::Answered { at, .. } if at.index > 100)
-                && matches!(op.call, Call::Read { level: Consistency::Linearizable, .. })
+        let late = |op: &Observation| {
+            matches!(&op.outcome, Received::Answered { at, .. } if at.index.0 > 100)
+                && matches!(op.call, Call::Read(Query::Task { .. }, Consistency::Linearizable))
         };
         let mut last = BTreeMap::new();
         let mut found = None;
         for (place, op) in ops(lines) {
-            if let Outcome::Answered { at, .. } = op.outcome {
-                let before = last.insert((op.client, op.session, at.shard), at.index);
+            if let Received::Answered { at, .. } = op.outcome {
+                let before = last.insert((op.client, op.session, at.shard.0), at.index.0);
                 if late(op) && before.is_some_and(|before| before > 90) {
                     found = Some(place);
                 }
@@ -580,56 +577,56 @@ pub(crate) const WAYS: &[Way] = &[
         let term = |shard| term_at(lines, shard, 50);
         let terms = [term(0), term(1)];
         if let Line::Op(op) = &mut lines[place]
-            && let Outcome::Answered { at, .. } = &mut op.outcome
+            && let Received::Answered { at, .. } = &mut op.outcome
         {
-            at.index = 50;
-            at.term = terms[usize::from(at.shard)];
+            at.index.0 = 50;
+            at.term.0 = terms[usize::from(at.shard.0)];
         }
         true
     }),
     ("an answer has the wrong position", "S16", |lines| {
-        let indexes: Vec<(u16, u64, u32)> = lines
+        let indexes: Vec<(u16, u64, u64)> = lines
             .iter()
             .filter_map(|line| match line {
                 Line::Log(entry) if entry.body.is_some() => Some((entry.shard, entry.index, entry.term)),
                 _ => None,
             })
             .collect();
-        let next = |at: Position| indexes.contains(&(at.shard, at.index + 1, at.term));
+        let next = |at: Position| indexes.contains(&(at.shard.0, at.index.0 + 1, at.term.0));
         change(
             lines,
-            |op| is_plain_creation(op) && matches!(op.outcome, Outcome::Answered { at, .. } if next(at)),
-            |at, _| at.index += 1,
+            |op| is_plain_creation(op) && matches!(op.outcome, Received::Answered { at, .. } if next(at)),
+            |at, _| at.index.0 += 1,
         )
     }),
     ("a lease is extended by the wrong length", "S16", |lines| {
         change(
             lines,
-            |op| matches!(answer(op), Some(Answer::Extended { .. })),
+            |op| matches!(answer(op), Some(Outcome::Extended { .. })),
             |_, answer| {
-                if let Answer::Extended { remaining, .. } = answer {
-                    *remaining += 1;
+                if let Outcome::Extended { remaining, .. } = answer {
+                    remaining.0 += 1;
                 }
             },
         )
     }),
     ("a task's id does not match its position in the log", "S16", |lines| {
         change(lines, is_plain_creation, |_, answer| {
-            if let Answer::Created { task, .. } = answer {
-                task.key += 500;
+            if let Outcome::Created(Created { id: task, .. }) = answer {
+                task.key.0 += 500;
             }
         })
     }),
     ("an operation precedes one in the log that was answered before it began", "S16", |lines| {
         let Some((place, at)) = ops(lines).find_map(|(place, op)| match op.outcome {
-            Outcome::Answered { at, .. } if is_plain_creation(op) => Some((place, at)),
+            Received::Answered { at, .. } if is_plain_creation(op) => Some((place, at)),
             _ => None,
         }) else {
             return false;
         };
         let later = answered(lines).find(|op| {
-            let Outcome::Answered { at: other, .. } = op.outcome else { return false };
-            other.shard == at.shard && other.index > at.index + 5 && is_plain_creation(op)
+            let Received::Answered { at: other, .. } = op.outcome else { return false };
+            other.shard.0 == at.shard.0 && other.index.0 > at.index.0 + 5 && is_plain_creation(op)
         });
         let Some(after) = later.and_then(|op| op.t1) else { return false };
         move_to(lines, place, after + 1);
@@ -638,19 +635,19 @@ pub(crate) const WAYS: &[Way] = &[
     ("a definitely rejected operation takes effect", "S17", |lines| {
         let found = ops(lines).find(|(_, op)| is_plain_creation(op)).map(|(place, _)| place);
         let Some(Line::Op(op)) = found.map(|place| &mut lines[place]) else { return false };
-        op.outcome = Outcome::Refused(Refusal::Overloaded);
+        op.outcome = Received::Refused(Refusal::Overloaded);
         true
     }),
     ("a definitely rejected claim is granted tasks", "S17", |lines| {
-        let granted = |(_, op): &(usize, &Op)| grants(op).is_some_and(|grants| !grants.is_empty());
+        let granted = |(_, op): &(usize, &Observation)| grants(op).is_some_and(|grants| !grants.is_empty());
         let found = ops(lines).find(granted).map(|(place, _)| place);
         let Some(Line::Op(op)) = found.map(|place| &mut lines[place]) else { return false };
-        op.outcome = Outcome::Refused(Refusal::Overloaded);
+        op.outcome = Received::Refused(Refusal::Overloaded);
         let number = op.number;
         let part = op.part;
-        let call = op.call.clone();
+        let call = encoded(op);
         bodies(lines, |_, body| {
-            for logged in body.operations.iter_mut().filter(|logged| logged.call == call) {
+            for logged in body.operations.iter_mut().filter(|logged| logged.op == call) {
                 logged.number = number;
                 logged.part = part;
             }
@@ -658,10 +655,10 @@ pub(crate) const WAYS: &[Way] = &[
         true
     }),
     ("a tenant reads another tenant's task", "S18", |lines| {
-        let owners: BTreeMap<Task, View> =
-            answered(lines).filter_map(grants).flatten().map(|grant| (grant.task.task, grant.task.clone())).collect();
-        let found = ops(lines).find_map(|(place, op)| match (&op.call, answer(op)) {
-            (Call::Read { task, tenant, .. }, Some(Answer::Missing)) => {
+        let owners: BTreeMap<TaskId, TaskView> =
+            answered(lines).filter_map(grants).flatten().map(|grant| (grant.task.id, grant.task.clone())).collect();
+        let found = ops(lines).find_map(|(place, op)| match (&op.call, read(op)) {
+            (Call::Read(Query::Task { id: task, tenant, .. }, _), Some(Answer::Missing)) => {
                 let view = owners.get(task).filter(|view| view.tenant != *tenant)?;
                 Some((place, view.clone()))
             }
@@ -670,29 +667,31 @@ pub(crate) const WAYS: &[Way] = &[
         found.is_some_and(|(place, view)| answer_with(lines, place, Answer::Found(Box::new(view))))
     }),
     ("a tenant cancels another tenant's task", "S18", |lines| {
-        let found = ops(lines).find_map(|(place, op)| match (&op.call, answer(op)) {
-            (Call::Cancel { task, tenant, .. }, Some(Answer::Rejected(_))) => {
+        let found = ops(lines).find_map(|(place, op)| match (&op.call.op(), answer(op)) {
+            (Some(Op::Cancel { task, tenant, .. }), Some(Outcome::Rejected(_))) => {
                 let foreign = answered(lines).filter_map(grants).flatten();
-                let mut foreign = foreign.filter(|grant| grant.task.task == *task && grant.task.tenant != *tenant);
-                foreign.next().map(|_| place)
+                let mut foreign = foreign.filter(|grant| {
+                    (grant.task.id.shard, grant.task.id.key) == (shard(op), *task) && *grant.task.tenant != **tenant
+                });
+                foreign.next().map(|grant| (place, grant.task.clone()))
             }
             _ => None,
         });
-        found.is_some_and(|place| answer_with(lines, place, Answer::Cancelled))
+        found.is_some_and(|(place, view)| answer_with(lines, place, Answer::Applied(Outcome::Cancelled(view.into()))))
     }),
     ("a task that has ended is cancelled", "S20", |lines| {
         change(
             lines,
-            |op| matches!(op.call, Call::Cancel { .. }) && matches!(answer(op), Some(Answer::Cancelled)),
-            |_, answer| *answer = Answer::Rejected(Rejection::NotLive),
+            |op| matches!(&op.call.op(), Some(Op::Cancel { .. })) && matches!(answer(op), Some(Outcome::Cancelled(_))),
+            |_, answer| *answer = Outcome::Rejected(Rejection::NotLive),
         )
     }),
     ("a worker is not asked to stop after a cancellation", "S20", |lines| {
         change(
             lines,
-            |op| matches!(answer(op), Some(Answer::Extended { .. })),
+            |op| matches!(answer(op), Some(Outcome::Extended { .. })),
             |_, answer| {
-                if let Answer::Extended { cancel_requested, .. } = answer {
+                if let Outcome::Extended { cancel_requested, .. } = answer {
                     *cancel_requested = !*cancel_requested;
                 }
             },
@@ -703,7 +702,7 @@ pub(crate) const WAYS: &[Way] = &[
             Line::Held(held) if held.node == 2 && held.index == 30 => Some(held),
             _ => None,
         });
-        entry.map(|held| held.digest.0 ^= 1).is_some()
+        entry.map(|held| held.digest ^= 1).is_some()
     }),
     ("a queue counter is wrong", "I6", |lines| {
         exports(lines, |export| export.queues[0].totals.completed += 1);
@@ -716,12 +715,12 @@ pub(crate) const WAYS: &[Way] = &[
         else {
             return false;
         };
-        lines.push(Line::Op(Box::new(Op {
+        lines.push(Line::Op(Box::new(Observation {
             number: 99_999_998,
             client: STRANGER,
             t0: end.unwrap_or_default(),
             t1: None,
-            outcome: Outcome::Silent,
+            outcome: Received::Silent,
             ..*op
         })));
         true
@@ -729,61 +728,53 @@ pub(crate) const WAYS: &[Way] = &[
     ("a task is never processed", "L4", |lines| {
         // The history is valid except for a creation at the very end.
         let Some(op) = answered(lines).find(|op| is_plain_creation(op)).cloned() else { return false };
-        let (Call::Create(create), Some(Answer::Created { max_attempts, .. })) = (&op.call, answer(&op)) else {
+        let (Some(Op::Create(create)), Some(Outcome::Created(Created { id, max_attempts, .. }))) =
+            (op.call.op(), answer(&op))
+        else {
             return false;
         };
         let last = answered(lines).filter_map(|op| op.t1).max().unwrap_or_default();
-        let Outcome::Answered { at, .. } = op.outcome else { return false };
+        let Received::Answered { at, .. } = op.outcome else { return false };
         let mut logs: Vec<Entry> = lines
             .iter()
             .filter_map(|line| match line {
-                Line::Log(entry) if entry.shard == at.shard => Some((**entry).clone()),
+                Line::Log(entry) if entry.shard == at.shard.0 => Some((**entry).clone()),
                 _ => None,
             })
             .collect();
         logs.sort_by_key(|entry| (entry.index, entry.body.is_some()));
         let clocks = logs.iter().rev().find_map(|entry| entry.body.clone()).expect("there are operations");
         let (index, term) = logs.last().map(|entry| (entry.index + 1, entry.term)).expect("there are entries");
-        let task = Task { shard: at.shard, key: index * 65_536 };
-        let view = View {
-            task,
-            tenant: create.tenant,
-            command: create.command,
-            payload: create.payload,
+        let task = TaskId { key: TaskKey(index * 65_536), ..*id };
+        let view = TaskView {
+            tenant: create.tenant.into(),
+            command: create.command.into(),
+            payload: Payload::Resident(create.payload.into()),
             priority: create.priority,
-            state: State::Ready,
-            worker: None,
-            attempts: 0,
             max_attempts: *max_attempts,
-            error: Digest::EMPTY,
-            ended_at: None,
-            result: None,
-            webhook: create.webhook,
-            key: None,
-            cancel_requested: false,
-            options: create.options.clone(),
+            ..blank_task(task)
         };
         exports(lines, |export| {
-            if export.at.shard == at.shard {
-                export.at = Position { term, index, ..at };
+            if export.at.shard.0 == at.shard.0 {
+                export.at = position(at.shard.0, term, index);
                 export.tasks.push(view.clone());
                 let queue = export.queues.iter_mut();
-                let queue = queue.filter(|queue| (queue.tenant, queue.command) == (create.tenant, create.command));
+                let queue = queue.filter(|queue| (&*queue.tenant, &*queue.command) == (create.tenant, create.command));
                 queue.for_each(|queue| {
                     queue.totals.created += 1;
-                    queue.ready[usize::from(create.priority)] += 1;
+                    queue.depth.ready[usize::from(create.priority)] += 1;
                 });
             }
         });
-        let logged = Logged { number: 99_999_997, part: 0, call: op.call.clone() };
+        let logged = Logged { number: 99_999_997, part: 0, op: encoded(&op) };
         let body = Body { proposed_in: term, operations: vec![logged], ..clocks };
-        let entry = Entry { node: 1, shard: at.shard, index, term, digest: Digest(3), body: Some(body) };
+        let entry = Entry { node: 1, shard: at.shard.0, index, term, digest: 3, body: Some(body) };
         lines.push(Line::Log(Box::new(entry)));
-        let answer = Answer::Created { task, max_attempts: *max_attempts };
-        let outcome = Outcome::Answered { at: Position { term, index, ..at }, answer };
+        let answer = Answer::Applied(created(task, *max_attempts));
+        let outcome = Received::Answered { at: position(at.shard.0, term, index), answer };
         let t0 = last + 1;
         let t1 = Some(last + 2);
-        lines.push(Line::Op(Box::new(Op { number: 99_999_997, client: STRANGER, t0, t1, outcome, ..op })));
+        lines.push(Line::Op(Box::new(Observation { number: 99_999_997, client: STRANGER, t0, t1, outcome, ..op })));
         true
     }),
 ];
@@ -801,7 +792,7 @@ pub(crate) const FAULTS: &[(&str, fn(&mut Vec<Line>))] = &[
         lines.retain(|line| !matches!(line, Line::Log(entry) if (entry.shard, entry.index) == (1, 40)));
     }),
     ("a shard without an export", |lines| {
-        lines.retain(|line| !matches!(line, Line::Export(export) if export.at.shard == 1));
+        lines.retain(|line| !matches!(line, Line::Export(export) if export.at.shard.0 == 1));
     }),
     ("no `run` line", |lines| lines.retain(|line| !matches!(line, Line::Run(_)))),
     ("too few operations", |lines| {
@@ -825,94 +816,144 @@ pub(crate) const FAULTS: &[(&str, fn(&mut Vec<Line>))] = &[
     }),
 ];
 
-fn ops(lines: &[Line]) -> impl Iterator<Item = (usize, &Op)> {
+fn ops(lines: &[Line]) -> impl Iterator<Item = (usize, &Observation)> {
     lines.iter().enumerate().filter_map(|(place, line)| match line {
         Line::Op(op) => Some((place, &**op)),
         _ => None,
     })
 }
 
-fn answered(lines: &[Line]) -> impl Iterator<Item = &Op> {
-    ops(lines).map(|(_, op)| op).filter(|op| answer(op).is_some())
+fn answered(lines: &[Line]) -> impl Iterator<Item = &Observation> {
+    ops(lines).map(|(_, op)| op).filter(|op| matches!(op.outcome, Received::Answered { .. }))
 }
 
-fn answer(op: &Op) -> Option<&Answer> {
+/// Returns the outcome of a write.
+fn answer(op: &Observation) -> Option<&Outcome> {
     match &op.outcome {
-        Outcome::Answered { answer, .. } => Some(answer),
+        Received::Answered { answer: Answer::Applied(outcome), .. } => Some(outcome),
         _ => None,
     }
 }
 
-fn is(op: &Op, expected: &Answer) -> bool {
+fn encoded(op: &Observation) -> Encoded {
+    Encoded::of(&op.call.op().expect("it is a write"))
+}
+
+fn shard(op: &Observation) -> ShardId {
+    let Call::Write(shard, _) = op.call else { panic!("it is a write") };
+    shard
+}
+
+fn wrong_payload() -> Payload {
+    Payload::Resident(b"wrong"[..].into())
+}
+
+fn is(op: &Observation, expected: &Outcome) -> bool {
     answer(op) == Some(expected)
 }
 
-fn is_rejected(op: &Op) -> bool {
-    matches!(answer(op), Some(Answer::Rejected(_)))
+fn is_rejected(op: &Observation) -> bool {
+    matches!(answer(op), Some(Outcome::Rejected(_)))
 }
 
-fn grants(op: &Op) -> Option<&[Grant]> {
+fn grants(op: &Observation) -> Option<&[Grant]> {
     match answer(op) {
-        Some(Answer::Claimed(grants)) => Some(grants),
+        Some(Outcome::Claimed(grants)) => Some(grants),
         _ => None,
     }
 }
 
-fn with_grants(answer: &mut Answer, change: impl FnOnce(&mut [Grant])) {
-    if let Answer::Claimed(grants) = answer {
+fn with_grants(answer: &mut Outcome, change: impl FnOnce(&mut [Grant])) {
+    if let Outcome::Claimed(grants) = answer {
         change(grants);
     }
 }
 
 /// Returns the answer of a read.
-fn read(op: &Op) -> Option<&Answer> {
-    matches!(op.call, Call::Read { .. }).then(|| answer(op)).flatten()
+fn read(op: &Observation) -> Option<&Answer> {
+    match (&op.call, &op.outcome) {
+        (Call::Read(..), Received::Answered { answer, .. }) => Some(answer),
+        _ => None,
+    }
 }
 
 /// Returns the task and the proof of the lease if the operation completes or fails a task.
-fn ends(op: &Op) -> Option<(Task, Credential)> {
-    match &op.call {
-        Call::Complete { lease, .. } | Call::Fail { lease, .. } => Some((lease.task, lease.by)),
+fn ends(op: &Observation) -> Option<((ShardId, TaskKey), Credential<'_>)> {
+    match op.call.op() {
+        Some(Op::EndAttempt { lease, end: End::Complete { .. } | End::Fail { .. } }) => {
+            Some(((shard(op), lease.task), lease.credential))
+        }
         _ => None,
     }
 }
 
 /// Returns the accepted results.
-fn completed(lines: &[Line]) -> Vec<(Task, Credential)> {
-    let accepted = answered(lines).filter(|op| matches!(answer(op), Some(Answer::Finished { .. })));
+fn completed(lines: &[Line]) -> Vec<((ShardId, TaskKey), Credential<'_>)> {
+    let accepted = answered(lines).filter(|op| matches!(answer(op), Some(Outcome::Finished { .. })));
     accepted.filter_map(ends).collect()
 }
 
 /// Whether this is a creation without delay and key that created a task. The log has its number, and no other operation
 /// depends on it.
-fn is_plain_creation(op: &Op) -> bool {
-    matches!(&op.call, Call::Create(Create { schedule: ReadyAt::Now, key: None, .. }))
-        && matches!(answer(op), Some(Answer::Created { .. }))
+fn is_plain_creation(op: &Observation) -> bool {
+    matches!(&op.call.op(), Some(Op::Create(Create { schedule: ReadyAt::Now, key: None, .. })))
+        && matches!(answer(op), Some(Outcome::Created { .. }))
 }
 
 /// Changes the first matching step in the later part of a log.
-fn change_step(lines: &mut [Line], fits: impl Fn(&BulkStep) -> bool, change: impl Fn(&mut BulkStep)) -> bool {
+fn change_step(lines: &mut [Line], fits: impl Fn(&BulkStep<'_>) -> bool, change: impl Fn(&mut BulkStep<'_>)) -> bool {
     let mut found = false;
     bodies(lines, |key, body| {
-        let steps = body.operations.iter_mut().filter_map(|logged| match &mut logged.call {
-            Call::BulkStep(step) => Some(step),
-            _ => None,
-        });
-        for step in steps {
-            if !found && key.1 > 60 && fits(step) {
+        for logged in &mut body.operations {
+            if let Op::BulkStep(mut step) = logged.op.op()
+                && !found
+                && key.1 > 60
+                && fits(&step)
+            {
                 found = true;
-                change(step);
+                change(&mut step);
+                logged.op = Encoded::of(&Op::BulkStep(step));
             }
         }
     });
     found
 }
 
+/// Changes the first item of the first step in which it matches.
+fn change_item(lines: &mut [Line], fits: impl Fn(Op<'_>) -> bool, change: impl Fn(&mut Op<'_>)) -> bool {
+    change_step(
+        lines,
+        |step| step.items.first().is_some_and(|item| fits(decode(item))),
+        |step| {
+            let mut item = decode(step.items[0]);
+            change(&mut item);
+            step.items[0] = Encoded::of(&item).0.leak();
+        },
+    )
+}
+
+/// Like [`change_answer`], for the outcome of a write.
+fn change(
+    lines: &mut [Line],
+    fits: impl Fn(&Observation) -> bool,
+    change: impl FnOnce(&mut Position, &mut Outcome),
+) -> bool {
+    change_answer(lines, fits, |at, answer| {
+        if let Answer::Applied(outcome) = answer {
+            change(at, outcome);
+        }
+    })
+}
+
 /// Changes the first matching answer in the later part of the history.
-fn change(lines: &mut [Line], fits: impl Fn(&Op) -> bool, change: impl FnOnce(&mut Position, &mut Answer)) -> bool {
+fn change_answer(
+    lines: &mut [Line],
+    fits: impl Fn(&Observation) -> bool,
+    change: impl FnOnce(&mut Position, &mut Answer),
+) -> bool {
     let found = ops(lines).filter(|(place, op)| *place > 500 && fits(op)).map(|(place, _)| place).next();
     let Some(Line::Op(op)) = found.map(|place| &mut lines[place]) else { return false };
-    if let Outcome::Answered { at, answer } = &mut op.outcome {
+    if let Received::Answered { at, answer } = &mut op.outcome {
         change(at, answer);
     }
     true
@@ -920,22 +961,22 @@ fn change(lines: &mut [Line], fits: impl Fn(&Op) -> bool, change: impl FnOnce(&m
 
 fn answer_with(lines: &mut [Line], place: usize, with: Answer) -> bool {
     if let Line::Op(op) = &mut lines[place]
-        && let Outcome::Answered { answer, .. } = &mut op.outcome
+        && let Received::Answered { answer, .. } = &mut op.outcome
     {
         *answer = with;
     }
     true
 }
 
-fn find_grant(lines: &[Line], fits: impl Fn(&Grant) -> bool) -> Option<(usize, Task)> {
+fn find_grant(lines: &[Line], fits: impl Fn(&Grant) -> bool) -> Option<(usize, TaskId)> {
     ops(lines).find_map(|(place, op)| {
         let grant = grants(op)?.iter().find(|grant| fits(grant))?;
-        Some((place, grant.task.task))
+        Some((place, grant.task.id))
     })
 }
 
 /// Returns the term of an entry.
-fn term_at(lines: &[Line], shard: u16, index: u64) -> u32 {
+fn term_at(lines: &[Line], shard: u16, index: u64) -> u64 {
     let term = |line: &Line| match line {
         Line::Log(entry) if (entry.shard, entry.index) == (shard, index) => Some(entry.term),
         _ => None,
@@ -961,7 +1002,7 @@ fn exports(lines: &mut [Line], mut change: impl FnMut(&mut Export)) {
 }
 
 /// Changes the first matching task in every export that has it.
-fn export_task(lines: &mut [Line], fits: impl Fn(&View) -> bool, change: impl Fn(&mut View)) -> bool {
+fn export_task(lines: &mut [Line], fits: impl Fn(&TaskView) -> bool, change: impl Fn(&mut TaskView)) -> bool {
     let mut found = false;
     exports(lines, |export| {
         if let Some(view) = export.tasks.iter_mut().find(|view| fits(view)) {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use base::rng::SplitMix;
 use base::{Millis, ScheduleTime, ShardId};
-use history::record::Call;
 use queue::bulk::steps::Plan;
 use queue::bulk::{BulkId, BulkKind, BulkState};
 use queue::op::{Amend, Edit, ReadyAt, Redrive, SetPolicy};
@@ -19,8 +18,7 @@ use crate::clients::requests::payload;
 use crate::clients::state::Requester;
 use crate::clock::EPOCH_MS;
 use crate::random::happens;
-use crate::record::Translate;
-use crate::request::{RequestBody, ResponseBody};
+use crate::request::ResponseBody;
 use crate::world::World;
 
 /// Number of bulk operations that operators know.
@@ -45,16 +43,14 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
             let clients = &mut world.clients;
             let place = clients.rng.below(clients.bulk.len().max(1) as u64) as usize;
             let Some((shard, id)) = clients.bulk.get(place).copied() else { return false };
-            let tenant = &*world.names.plans[&id].filter.tenant.clone();
+            let tenant = &*world.plans[&id].filter.tenant.clone();
             let to = if clients.rng.one_in(3) { BulkState::Stopped } else { BulkState::Running };
             world.submit(by, shard, &[Op::BulkSetState { tenant, id, to, error: "" }], None, |_, _| ());
         }
         4..6 => {
             let freshness = world.some_freshness(by.client, shard);
-            let level = freshness.translate(&mut world.names);
-            let call = Call::Operations { tenant: world.names.of(&tenant), level };
             let query = Query::Operations { tenant: Some(tenant.into()), running: false };
-            world.request(by, shard, vec![call], RequestBody::Query(query, freshness), |_, _| ());
+            world.send_query(by, shard, query, freshness, |_, _| ());
         }
         6..8 => {
             let rng = &mut world.clients.rng;
@@ -149,13 +145,13 @@ fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
     };
     let mut id = BulkId::default();
     id[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
-    world.names.plans.insert(id, plan);
+    world.plans.insert(id, plan);
     id
 }
 
 /// Requests a bulk operation, until there is an answer.
 fn begin(world: &mut World, by: Requester, shard: ShardId, id: BulkId) {
-    let plan = world.names.plans[&id].clone();
+    let plan = world.plans[&id].clone();
     let filter = &plan.filter;
     let request = format!("n={}", by.number);
     let takes_all =

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use base::ShardId;
-use history::record::Call;
 use queue::listing::{Order, Place, Search};
 use queue::search::Filter;
 use queue::{Query, State};
 
 use crate::clients::state::Requester;
-use crate::record::Translate;
 use crate::request::{RequestBody, ResponseBody};
 use crate::world::World;
 
@@ -23,11 +21,8 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
         }
         2..4 => {
             let freshness = world.some_freshness(by.client, shard);
-            let names = &mut world.names;
-            let level = freshness.translate(names);
-            let call = Call::Stats { tenant: names.of(&tenant), command: names.of(&command), level };
             let query = Query::Queue { tenant: tenant.into(), command: command.into() };
-            world.request(by, shard, vec![call], RequestBody::Query(query, freshness), |_, _| ());
+            world.send_query(by, shard, query, freshness, |_, _| ());
         }
         _ => {
             let Some(task) = world.clients.some_task() else { return false };

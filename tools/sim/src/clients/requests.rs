@@ -2,7 +2,7 @@
 
 use base::rng::SplitMix;
 use base::{Millis, ShardId};
-use history::record::{self as judged, Amend, Call, Redrive};
+use history::record::{Call, Encoded, Received};
 use queue::id::shard_of;
 use queue::{Op, Outcome, Query, TaskId, codec};
 use replica::{Freshness, Operations};
@@ -53,13 +53,7 @@ impl World {
     ) {
         let mut operations = Operations::default();
         ops.iter().for_each(|op| operations.push(|bytes| codec::encode(op, bytes)));
-        // Clients do not know the entry that ended a task. Their node has read it.
-        let call = |op| match record::call(&mut self.names, shard.0, op) {
-            Call::Redrive(redrive) => Call::Redrive(Redrive { ended_at: 0, ..redrive }),
-            Call::Amend(amend) => Call::Amend(Amend { ended_at: 0, ..amend }),
-            call => call,
-        };
-        let calls = ops.iter().map(call).collect();
+        let calls = ops.iter().map(|op| Call::Write(shard, Encoded::of(op))).collect();
         self.request(
             by,
             shard,
@@ -80,9 +74,21 @@ impl World {
         freshness: Freshness,
         then: impl Continuation<Response>,
     ) {
-        let call = record::read(&mut self.names, &tenant, &id, freshness);
         let query = Query::Task { tenant: tenant.into(), id, until_ended: false };
-        self.request(by, id.shard, vec![call], RequestBody::Query(query, freshness), then);
+        self.send_query(by, id.shard, query, freshness, then);
+    }
+
+    /// Sends a read.
+    pub(super) fn send_query(
+        &mut self,
+        by: Requester,
+        shard: ShardId,
+        query: Query,
+        freshness: Freshness,
+        then: impl Continuation<Response>,
+    ) {
+        let call = record::read(query.clone(), freshness);
+        self.request(by, shard, vec![call], RequestBody::Query(query, freshness), then);
     }
 
     /// Sends a client's request. After `then` has handled the response, the client pauses and acts again.
@@ -115,9 +121,7 @@ impl World {
                 *seen = if is_stale { *seen } else { position.index.max(*seen) };
                 let is_empty = matches!(content, ResponseBody::Page(found, _) if found.is_empty());
                 world.clients.finished += u64::from(!is_empty);
-            } else if matches!(response, Err(judged::Outcome::Silent))
-                && world.healed.is_some_and(|healed| begun >= healed)
-            {
+            } else if matches!(response, Err(Received::Silent)) && world.healed.is_some_and(|healed| begun >= healed) {
                 world.violate("L2", format!("request {number} was sent after the heal and never answered"));
             }
             then(world, response);

@@ -11,7 +11,6 @@ use queue::{Op, Outcome};
 
 use crate::clients::state::{Action, ActionKind, Client, Requester, Style};
 use crate::random::happens;
-use crate::record::Translate;
 use crate::start::LEASE_MIN;
 use crate::world::World;
 
@@ -168,10 +167,8 @@ fn on_grant(world: &mut World, client: usize, style: Style, begun: u64, grant: G
     let end = begun + length - length * world.options.drift_ppm / 1_000_000;
     let to = at.min(end.saturating_sub(1_000));
     if style == Style::Honest && to > time {
-        let names = &mut world.names;
-        let worker = names.of(grant.task.worker.as_deref().unwrap_or_default());
-        let task = grant.task.id.translate(names);
-        let token = grant.token.translate(names);
+        let worker = grant.task.worker.as_deref().unwrap_or_default().into();
+        let (task, token) = (grant.task.id, grant.token);
         world.lines.push(Line::Work(Work { worker, task, token, from: time, to }));
     }
     let action = Action { grant: Rc::new(grant), kind, tries: 0 };

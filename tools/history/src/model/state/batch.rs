@@ -2,27 +2,29 @@
 
 use std::collections::BTreeMap;
 
+use queue::batches::{AddTasks, BatchId, Report, Standing};
+use queue::{Rejection, State};
+
 use super::exchange::Message;
-use super::part::{Part, PartState, Recognised, Scope, Standing};
-use crate::record::{AddTasks, Name, Rejection, Report, State};
+use super::part::{Part, PartState, Recognised, Scope};
 
 /// Maximum number of adding tasks among whose children an ambiguous name is sought.
 const SCOPES_MAX: usize = 32;
 
 /// A batch.
 #[derive(Clone)]
-pub(crate) struct Batch {
-    pub(crate) id: u64,
-    pub(crate) tenant: Name,
+pub(crate) struct Batch<'a> {
+    pub(crate) id: BatchId,
+    pub(crate) tenant: &'a str,
     /// The rules of its current change, and the number of decisions in a step.
     pub(crate) edition: Edition,
-    pub(crate) step: u64,
+    pub(crate) step: usize,
     pub(crate) sealed: bool,
     pub(crate) cancelled: bool,
     pub(crate) died: bool,
     /// The digests of the requests that have taken effect, by their keys.
-    pub(crate) requests: BTreeMap<u64, u64>,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) requests: BTreeMap<[u8; 16], [u8; 16]>,
+    pub(crate) parts: Vec<Part<'a>>,
     pub(crate) residence: Residence,
     /// Orders the batches by the last time that they have entered memory.
     pub(crate) arrival: u64,
@@ -31,7 +33,7 @@ pub(crate) struct Batch {
     /// Reports that wait until the dormant batch wakes.
     pub(crate) parked: Vec<Report>,
     /// The batch of which it is a child, and its number there.
-    pub(crate) parent: Option<(u64, u32)>,
+    pub(crate) parent: Option<(BatchId, u32)>,
     /// The number of batches that contain it.
     pub(crate) depth: u64,
     /// The number of requests that have extended this child batch.
@@ -43,7 +45,7 @@ pub(crate) struct Batch {
     /// A request has cancelled it since the last report about a callback task.
     pub(crate) waives_callbacks: bool,
     /// What its current change sends.
-    pub(crate) messages: Vec<Message>,
+    pub(crate) messages: Vec<Message<'a>>,
 }
 
 /// The version whose rules the batches of a shard follow.
@@ -65,12 +67,12 @@ pub(crate) enum Residence {
 #[derive(Clone)]
 pub(crate) struct Closing {
     /// For each page, the child batches that then learn that their parent has closed.
-    pub(crate) pages: Vec<Vec<u64>>,
+    pub(crate) pages: Vec<Vec<BatchId>>,
     pub(crate) moved_at: u64,
 }
 
-impl Batch {
-    pub(crate) fn new(request: &AddTasks, created_in: u64) -> Batch {
+impl<'a> Batch<'a> {
+    pub(crate) fn new(request: &AddTasks<'a>, created_in: u64) -> Batch<'a> {
         Batch {
             id: request.id,
             tenant: request.tenant,
@@ -96,30 +98,30 @@ impl Batch {
         }
     }
 
-    pub(crate) fn counted(&self) -> impl Iterator<Item = &Part> {
+    pub(crate) fn counted(&self) -> impl Iterator<Item = &Part<'a>> {
         self.parts.iter().filter(|part| part.counts())
     }
 
     /// Returns the parts for which a task waits that depends on all.
-    pub(crate) fn awaited(&self) -> impl Iterator<Item = &Part> {
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = &Part<'a>> {
         self.counted().filter(|part| !self.follows_all(part))
     }
 
-    pub(crate) fn follows_all(&self, part: &Part) -> bool {
+    pub(crate) fn follows_all(&self, part: &Part<'a>) -> bool {
         part.after_all().is_some() || part.on.iter().any(|(on, _)| self.follows_all(&self.parts[*on]))
     }
 
-    pub(crate) fn tasks(&self) -> u64 {
-        self.parts.iter().filter(|part| !part.is_callback()).count() as u64
+    pub(crate) fn tasks(&self) -> usize {
+        self.parts.iter().filter(|part| !part.is_callback()).count()
     }
 
     /// Returns the size of the definitions that it has.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> usize {
         let defined = self.parts.iter().filter(|part| part.waits() || part.is_kept);
-        defined.flat_map(|part| &part.new).map(|new| new.bytes).sum()
+        defined.flat_map(|part| &part.new).map(|new| new.bytes()).sum()
     }
 
-    pub(crate) fn held_bytes(&self) -> u64 {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.counted().map(|part| if let PartState::Held(bytes) = part.at { bytes } else { 0 }).sum()
     }
 
@@ -155,7 +157,7 @@ impl Batch {
     }
 
     /// Returns whether the request has taken effect before.
-    pub(crate) fn knows(&self, request: &AddTasks) -> Result<bool, Rejection> {
+    pub(crate) fn knows(&self, request: &AddTasks<'a>) -> Result<bool, Rejection> {
         match self.requests.get(&request.key) {
             Some(body) if *body != request.body => Err(Rejection::BatchConflict),
             known => Ok(known.is_some()),
@@ -163,20 +165,20 @@ impl Batch {
     }
 
     /// Returns the part whose identity has this key, by its number.
-    pub(crate) fn recognise(&self, key: u64) -> Option<(usize, Recognised)> {
+    pub(crate) fn recognise(&self, key: [u8; 16]) -> Option<(usize, Recognised)> {
         let mut all = self.parts.iter().enumerate().filter_map(|(number, part)| Some((number, part.recognised?)));
         all.find(|(_, known)| known.identity.key == key)
     }
 
     /// Returns for each identity in a request the part that stands for it. `None`: the task is new.
-    pub(crate) fn find_children(&self, request: &AddTasks) -> Vec<Option<usize>> {
-        let (Some(all), Some((_, adder))) = (&request.recognition, request.parent) else { return Vec::new() };
-        let scope = Some((adder as usize, all.run));
+    pub(crate) fn find_children(&self, request: &AddTasks<'a>) -> Vec<Option<usize>> {
+        let (Some(all), Some(adder)) = (&request.recognition, request.parent) else { return Vec::new() };
+        let scope = Some((adder.number as usize, all.run));
         let mut found: Vec<Option<usize>> = Vec::new();
         for (place, task) in (0_u32..).zip(&all.tasks) {
             let with_key = self.recognise(task.key).map(|(number, _)| number);
             // Those of this request come first, and then the one with the key.
-            let rank = |(number, part): (usize, &Part)| {
+            let rank = |(number, part): (usize, &Part<'_>)| {
                 let known = part.recognised.filter(|known| known.identity.content == task.content)?;
                 let is_free = known.attempt != all.attempt;
                 let is_left = part.scope == scope && part.child.is_none() && !found.contains(&Some(number));
@@ -190,7 +192,7 @@ impl Batch {
     }
 
     /// Returns the only task with this name, or else the one in the innermost scope around `scope`.
-    fn find(&self, name: Name, scope: Scope) -> Option<usize> {
+    fn find(&self, name: &'a str, scope: Scope) -> Option<usize> {
         let all: Vec<usize> = named(&self.parts, name).collect();
         if let [only] = all[..] {
             return Some(only);
@@ -201,12 +203,12 @@ impl Batch {
     }
 
     /// Returns the tasks of a request that the batch lacks.
-    pub(crate) fn new_parts(&self, request: &AddTasks, scope: Scope) -> Result<Vec<Part>, Rejection> {
+    pub(crate) fn new_parts(&self, request: &AddTasks<'a>, scope: Scope) -> Result<Vec<Part<'a>>, Rejection> {
         let recognition = request.recognition.as_ref();
         let found = self.find_children(request);
         // A child batch keeps the callback tasks of its first request.
         let is_extension = recognition.is_some() && !self.requests.is_empty();
-        let mut parts: Vec<Part> = Vec::new();
+        let mut parts: Vec<Part<'a>> = Vec::new();
         for (place, new) in (0_u32..).zip(&request.tasks) {
             let recognised = recognition.and_then(|all| {
                 let identity = *all.tasks.get(place as usize)?;
@@ -216,12 +218,12 @@ impl Batch {
             if is_repeat || (is_extension && new.when.is_some()) {
                 continue;
             }
-            let in_request = |name: Name| named(&parts, name).next().map(|place| self.parts.len() + place);
-            let find = |name: Name| in_request(name).or_else(|| self.find(name, scope));
-            let on = new.depends_on.iter().map(|(name, if_failed)| Some((find(*name)?, *if_failed)));
+            let in_request = |name: &str| named(&parts, name).next().map(|place| self.parts.len() + place);
+            let find = |name: &str| in_request(name).or_else(|| self.find(name, scope));
+            let on = new.depends_on.iter().map(|on| Some((find(on.name)?, on.if_failed)));
             let on = on.collect::<Option<Vec<_>>>().ok_or(Rejection::UnknownDependency { place })?;
-            let is_taken = |name: Name| named(&self.parts, name).any(|number| self.parts[number].scope == scope);
-            if new.name.is_some_and(|name| in_request(name).is_some() || is_taken(name)) {
+            let is_taken = |name: &str| named(&self.parts, name).any(|number| self.parts[number].scope == scope);
+            if !new.name.is_empty() && (in_request(new.name).is_some() || is_taken(new.name)) {
                 return Err(Rejection::DuplicateName { place });
             }
             parts.push(Part { new: Some(new.clone()), on, scope, recognised, ..Part::default() });
@@ -231,9 +233,9 @@ impl Batch {
 }
 
 /// Returns the places of the parts that have this name and are not superseded.
-fn named(parts: &[Part], name: Name) -> impl Iterator<Item = usize> {
+fn named(parts: &[Part<'_>], name: &str) -> impl Iterator<Item = usize> {
     (0..parts.len()).filter(move |place| {
         let part = &parts[*place];
-        part.standing != Standing::Superseded && part.new.as_ref().is_some_and(|new| new.name == Some(name))
+        part.standing != Standing::Superseded && part.new.as_ref().is_some_and(|new| new.name == name)
     })
 }

@@ -9,23 +9,33 @@ pub(crate) mod schedule;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use base::ShardId;
+use queue::batches::{BatchId, BatchLimits, Held};
+use queue::bulk::BulkId;
+use queue::bulk::steps::Plan;
+use queue::idempotency::SessionId;
+use queue::op::Create;
+use queue::options::TaskMetadata;
+use queue::outcome::Totals;
+use queue::queue_policy::Quota;
+use queue::spread::Spread;
+use queue::{Op, Outcome, Payload, Policy, State, TaskView};
+
 use self::batch::{Batch, Closing, Edition};
-use self::bulk::{Operation, Violation};
+use self::bulk::{Bulk, Violation};
 use self::exchange::Exchange;
 use self::limiter::{Access, Limiter, RateUsage, Tenant};
 use self::schedule::{ScheduleKey, ScheduleState};
-use crate::record::{
-    Answer, BatchLimits, Call, Create, Digest, Held, Name, OptionValues, Options, Policy, Run, Spread, State, Totals,
-};
+use crate::record::{Encoded, Run};
 
 /// The queues of one shard.
 #[derive(Clone)]
-pub struct Model {
-    pub(crate) shard: u16,
+pub struct Model<'a> {
+    pub(crate) shard: ShardId,
     pub(crate) incarnation: u64,
     pub(crate) due_per_entry: u32,
     pub(crate) policy: Policy,
-    /// See [`Call::Conserve`].
+    /// See [`Op::Conserve`].
     pub(crate) is_conserving: bool,
     /// Index of the current entry, and the number of tasks that it has created.
     pub(crate) index: u64,
@@ -36,9 +46,9 @@ pub struct Model {
     pub(crate) schedule: u64,
     /// The schedule stamp of the current entry, which may be earlier than the clock.
     pub(crate) stamped: u64,
-    pub(crate) tasks: BTreeMap<u64, StoredTask>,
+    pub(crate) tasks: BTreeMap<u64, StoredTask<'a>>,
     /// Ready tasks by queue and priority, in the order in which they became ready.
-    pub(crate) ready: BTreeMap<(Queue, u8), BTreeMap<u64, u64>>,
+    pub(crate) ready: BTreeMap<(Queue<'a>, u8), BTreeMap<u64, u64>>,
     /// The position of the next task that becomes ready.
     pub(crate) next_place: u64,
     /// Deadlines of leased and delayed tasks on each clock, as time and key.
@@ -47,42 +57,41 @@ pub struct Model {
     /// Times at which tasks expire, also of tasks that are leased.
     pub(crate) expiries: BTreeSet<(u64, u64)>,
     /// The live tasks with a key, and the task that has the turn of an ordering key.
-    pub(crate) keyed: BTreeMap<Key, BTreeSet<u64>>,
-    pub(crate) turns: BTreeMap<Key, u64>,
+    pub(crate) keyed: BTreeMap<Key<'a>, BTreeSet<u64>>,
+    pub(crate) turns: BTreeMap<Key<'a>, u64>,
     /// The delayed tasks from which a redriven one has taken the turn.
     pub(crate) displaced: BTreeSet<u64>,
     /// The starts of each fairness key, where a rate limits them.
-    pub(crate) starts: BTreeMap<Key, RateUsage>,
-    pub(crate) bound: BTreeMap<(Queue, Name), Binding>,
+    pub(crate) starts: BTreeMap<Key<'a>, RateUsage>,
+    pub(crate) bound: BTreeMap<(Queue<'a>, &'a str), Binding>,
     /// Idempotency keys in order of time, to find the expired ones.
-    pub(crate) bindings: VecDeque<(u64, Queue, Name)>,
-    /// Producer sessions by tenant and name, also those that have expired.
-    pub(crate) sessions: BTreeMap<(Name, Name), Session>,
-    pub(crate) queues: BTreeMap<Queue, QueueState>,
+    pub(crate) bindings: VecDeque<(u64, Queue<'a>, &'a str)>,
+    /// Producer sessions by tenant and id, also those that have expired.
+    pub(crate) sessions: BTreeMap<(&'a str, SessionId), Session>,
+    pub(crate) queues: BTreeMap<Queue<'a>, QueueState<'a>>,
     /// The spread queues, also deleted ones.
-    pub(crate) spread: BTreeMap<Queue, Spread>,
-    pub(crate) tenants: BTreeMap<Name, Tenant>,
-    /// The quotas in tasks and in bytes, by tenant. `None` has the default.
-    pub(crate) quotas: BTreeMap<Option<Name>, [Option<u64>; 2]>,
-    /// The lengths of payloads, for quotas in bytes.
-    pub(crate) payload_bytes: BTreeMap<Digest, u64>,
+    pub(crate) spread: BTreeMap<Queue<'a>, Spread>,
+    pub(crate) tenants: BTreeMap<&'a str, Tenant>,
+    /// The quotas by tenant, and the default.
+    pub(crate) quotas: BTreeMap<&'a str, Quota>,
     /// Pauses with an end time: the time, and the rank of the queue.
-    pub(crate) pauses: BTreeSet<(u64, usize, Queue)>,
+    pub(crate) pauses: BTreeSet<(u64, usize, Queue<'a>)>,
     pub(crate) ended_pauses: u32,
     /// For each queue and priority the round in which it is served next, and for each tenant the round in which it was
     /// served last.
-    pub(crate) rounds: BTreeMap<(Queue, u8), u64>,
-    pub(crate) served: BTreeMap<(Name, u8), u64>,
+    pub(crate) rounds: BTreeMap<(Queue<'a>, u8), u64>,
+    pub(crate) served: BTreeMap<(&'a str, u8), u64>,
     pub(crate) slices: Vec<Slice>,
     pub(crate) next_slice: u32,
     /// Bulk operations in the order in which they began.
-    pub(crate) operations: Vec<Operation>,
+    pub(crate) operations: Vec<Bulk<'a>>,
+    pub(crate) plans: BTreeMap<BulkId, Plan>,
     /// Callbacks by task and number of its end. `None`: none are recorded yet.
     pub(crate) callbacks: Option<BTreeMap<(u64, u32), Callback>>,
     /// Whether callbacks outlive the retention time of their tasks.
     pub(crate) keeps_callbacks: bool,
-    pub(crate) schedules: BTreeMap<ScheduleKey, ScheduleState>,
-    pub(crate) batches: BTreeMap<u64, Batch>,
+    pub(crate) schedules: BTreeMap<ScheduleKey<'a>, ScheduleState<'a>>,
+    pub(crate) batches: BTreeMap<BatchId, Batch<'a>>,
     pub(crate) batch_limits: BatchLimits,
     pub(crate) edition: Edition,
     /// How often a batch has entered memory.
@@ -90,63 +99,69 @@ pub struct Model {
     /// The closed batches that still have parts in memory, by [`Batch::arrival`].
     pub(crate) closing: BTreeMap<u64, Closing>,
     /// The tasks of batches that wait for room, in the order of their arrival.
-    pub(crate) held_tasks: Vec<HeldTask>,
-    /// The names of their tenants, in whose order these take turns.
-    pub(crate) tenant_texts: BTreeMap<Name, String>,
+    pub(crate) held_tasks: Vec<HeldTask<'a>>,
     /// The time from which no closed batch enters the latest slice.
     pub(crate) slice_of_batches: u64,
     /// By group of ids, the latest entry that created a batch that has closed since.
     pub(crate) closed_creations: BTreeMap<u8, u64>,
     pub(crate) exchange: Exchange,
     /// The effects of the last step on individual tasks, and its violation, if any.
-    pub(crate) items: Vec<(Call, Answer)>,
+    pub(crate) items: Vec<(Op<'a>, Outcome)>,
     pub(crate) wrong: Option<Violation>,
 }
 
 /// A queue, as tenant and command.
-pub(crate) type Queue = (Name, Name);
+pub(crate) type Queue<'a> = (&'a str, &'a str);
 
 /// A task.
 #[derive(Clone)]
-pub(crate) struct StoredTask {
-    pub(crate) tenant: Name,
-    pub(crate) command: Name,
-    pub(crate) payload: Digest,
-    pub(crate) webhook: Digest,
-    pub(crate) key: Option<Name>,
+pub(crate) struct StoredTask<'a> {
+    pub(crate) tenant: &'a str,
+    pub(crate) command: &'a str,
+    pub(crate) payload: Payload,
+    pub(crate) webhook: &'a str,
+    pub(crate) key: Option<&'a str>,
     pub(crate) priority: u8,
     pub(crate) attempts: u32,
     pub(crate) max_attempts: u32,
-    pub(crate) error: Digest,
-    pub(crate) cancel: Option<Digest>,
+    pub(crate) error: &'a str,
+    pub(crate) cancel: Option<&'a str>,
     /// How many times it had ended with a webhook before its last redrive.
     pub(crate) endings: u32,
-    pub(crate) options: Options,
-    pub(crate) stage: Stage,
+    pub(crate) options: TaskMetadata,
+    pub(crate) stage: Stage<'a>,
 }
 
-impl StoredTask {
-    pub(crate) fn clear_saved(&mut self) {
-        self.options = Options::of(OptionValues { saved: Vec::new(), ..self.options.values() });
+impl StoredTask<'_> {
+    /// Takes the payload from the record in a redrive or an amendment. The record can also drop the saved values.
+    pub(crate) fn take_record(&mut self, record: &TaskView) {
+        self.payload = record.payload.clone();
+        if lacks_saved(record) {
+            self.options.saved.clear();
+        }
     }
+}
+
+pub(crate) fn lacks_saved(task: &TaskView) -> bool {
+    task.options.as_ref().is_none_or(|options| options.saved.is_empty())
 }
 
 /// A task of a batch that waits for room.
 #[derive(Clone)]
-pub(crate) struct HeldTask {
-    pub(crate) create: Create,
+pub(crate) struct HeldTask<'a> {
+    pub(crate) create: Create<'a>,
     /// The last report to its batch.
     pub(crate) report: Held,
 }
 
-impl HeldTask {
-    pub(crate) fn queue(&self) -> Queue {
+impl<'a> HeldTask<'a> {
+    pub(crate) fn queue(&self) -> Queue<'a> {
         (self.create.tenant, self.create.command)
     }
 }
 
 #[derive(Clone)]
-pub(crate) enum Stage {
+pub(crate) enum Stage<'a> {
     DelayedByLease(u64),
     DelayedBySchedule(u64),
     Ready {
@@ -157,11 +172,11 @@ pub(crate) enum Stage {
     /// Between two stages.
     Away,
     Leased {
-        worker: Name,
-        instance: Option<Name>,
+        worker: &'a str,
+        instance: &'a str,
         attempt: u32,
         index: u64,
-        suffix: Option<u64>,
+        suffix: Option<[u8; 16]>,
         deadline: u64,
         /// Extensions do not move the deadline beyond this time.
         latest: u64,
@@ -169,7 +184,7 @@ pub(crate) enum Stage {
     Ended {
         state: State,
         at: u64,
-        result: Option<Digest>,
+        result: Option<&'a [u8]>,
         slice: u32,
     },
 }
@@ -177,13 +192,12 @@ pub(crate) enum Stage {
 #[derive(Clone)]
 pub(crate) struct Binding {
     pub(crate) task: u64,
-    pub(crate) create: Create,
+    pub(crate) content: Encoded,
     pub(crate) since: u64,
 }
 
 #[derive(Clone, Default)]
 pub(crate) struct Session {
-    pub(crate) id: [u64; 2],
     pub(crate) floor: u64,
     /// The key of its first task, and the entry of its last one.
     pub(crate) first: u64,
@@ -191,15 +205,15 @@ pub(crate) struct Session {
     /// When it expires, on the lease clock.
     pub(crate) ends: u64,
     /// The task and the request of each sequence from the floor on.
-    pub(crate) tasks: BTreeMap<u64, (u64, Create)>,
+    pub(crate) tasks: BTreeMap<u64, (u64, Encoded)>,
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct QueueState {
+pub(crate) struct QueueState<'a> {
     /// The lowest number that no other queue had when this one was created.
     pub(crate) rank: usize,
     /// The end time of the pause, if it has one, and its reason.
-    pub(crate) pause: Option<(Option<u64>, Digest)>,
+    pub(crate) pause: Option<(Option<u64>, &'a str)>,
     pub(crate) limiter: Option<Limiter>,
     pub(crate) access: Access,
     pub(crate) delayed: u64,
@@ -238,7 +252,7 @@ pub(crate) struct Slice {
 }
 
 /// A key of the tasks in a queue: an ordering key, or a fairness key.
-pub(crate) type Key = (Queue, Kind, Digest);
+pub(crate) type Key<'a> = (Queue<'a>, Kind, Box<str>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
@@ -246,9 +260,9 @@ pub(crate) enum Kind {
     Fairness,
 }
 
-impl Model {
+impl<'a> Model<'a> {
     /// Creates a shard without entries.
-    pub fn new(shard: u16, run: &Run) -> Model {
+    pub fn new(shard: ShardId, run: &Run) -> Model<'a> {
         Model {
             shard,
             incarnation: run.incarnation,
@@ -278,7 +292,6 @@ impl Model {
             spread: BTreeMap::new(),
             tenants: BTreeMap::new(),
             quotas: BTreeMap::new(),
-            payload_bytes: BTreeMap::new(),
             pauses: BTreeSet::new(),
             ended_pauses: 0,
             rounds: BTreeMap::new(),
@@ -286,6 +299,7 @@ impl Model {
             slices: Vec::new(),
             next_slice: 0,
             operations: Vec::new(),
+            plans: run.plans.clone(),
             callbacks: None,
             keeps_callbacks: false,
             schedules: BTreeMap::new(),
@@ -295,7 +309,6 @@ impl Model {
             arrivals: 0,
             closing: BTreeMap::new(),
             held_tasks: Vec::new(),
-            tenant_texts: BTreeMap::new(),
             slice_of_batches: 0,
             closed_creations: BTreeMap::new(),
             exchange: Exchange::default(),

@@ -1,24 +1,20 @@
 //! A part of a batch: a task, a callback task or a child batch.
 
-use crate::record::{Identity, IfFailed, NewPart, State, Task};
-
-/// The values of [`NewPart::when`].
-pub(crate) const WHEN_ENDED: u8 = 0;
-pub(crate) const WHEN_SUCCEEDED: u8 = 1;
-pub(crate) const WHEN_DIED: u8 = 2;
+use queue::batches::{BatchId, Identity, IfFailed, NewPart, Standing, When};
+use queue::{State, TaskId};
 
 /// The number and the run of the task that has added a part. `None`: the producer, or any task before version 0.5.
 pub(crate) type Scope = Option<(usize, u32)>;
 
 #[derive(Clone, Default)]
-pub(crate) struct Part {
+pub(crate) struct Part<'a> {
     /// `None`: the part stands for the batch `child`.
-    pub(crate) new: Option<NewPart>,
-    pub(crate) child: Option<u64>,
+    pub(crate) new: Option<NewPart<'a>>,
+    pub(crate) child: Option<BatchId>,
     pub(crate) on: Vec<(usize, IfFailed)>,
     pub(crate) at: PartState,
     /// The task, once its queue has reported it.
-    pub(crate) task: Option<Task>,
+    pub(crate) task: Option<TaskId>,
     pub(crate) scope: Scope,
     pub(crate) recognised: Option<Recognised>,
     /// The number of its discarded runs. For a child batch, the number of requests that have extended it.
@@ -41,26 +37,10 @@ pub(crate) enum PartState {
     Waiting,
     Started,
     /// The shard of its queue keeps its creation, which has this size, until there is room.
-    Held(u64),
+    Held(usize),
     /// A live task, or a child batch that has not ended.
     Live,
     Ended(State),
-}
-
-/// Whether the current run of a part counts.
-#[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) enum Standing {
-    #[default]
-    Counted,
-    /// `ifFailed` has cancelled it.
-    Blocked,
-    /// It runs with inputs that have changed.
-    Outdated,
-    /// It must run again, but the batch lacks its definition.
-    Lost,
-    Skipped,
-    /// The run that has added it was discarded.
-    Superseded,
 }
 
 /// The identity of a child, with the last attempt that has asked for it and the digest of that request.
@@ -68,11 +48,11 @@ pub(crate) enum Standing {
 pub(crate) struct Recognised {
     pub(crate) identity: Identity,
     pub(crate) attempt: u64,
-    pub(crate) request: u64,
+    pub(crate) request: [u8; 16],
 }
 
-impl Part {
-    pub(crate) fn when(&self) -> Option<u8> {
+impl Part<'_> {
+    pub(crate) fn when(&self) -> Option<When> {
         self.new.as_ref()?.when
     }
 
