@@ -62,6 +62,16 @@ impl Retrying {
         self.post("/v1/codeq/tasks", &task)
     }
 
+    /// Waits until a bulk operation has finished, and returns it.
+    pub(crate) fn finished(&self, operation: &Value) -> Result<Value> {
+        let id = operation["operationId"].as_str().with_context(|| format!("{operation} has no id"))?;
+        eventually(PATIENCE, || {
+            let operation = self.get(&format!("/v1/codeq/operations/{id}"))?;
+            ensure!(operation["finishedAt"].is_string(), "the operation has not finished: {operation}");
+            Ok(operation)
+        })
+    }
+
     /// Claims a task; null if the queue has none.
     pub(crate) fn try_claim(&self, queue: &str) -> Result<Value> {
         self.post("/v1/codeq/tasks/claim", &json!({ "commands": [queue], "leaseSeconds": 30 }))

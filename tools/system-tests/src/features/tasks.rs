@@ -24,11 +24,13 @@ pub(crate) enum Features {
     TaskOptions,
     /// Saved state, logs, error types, and delays above the maximum of the backoff.
     LongTasks,
+    /// Reruns and skips, owners of schedules, spread queues, values, and backlogs on disk.
+    Reruns,
 }
 
 impl Features {
     /// The features of the program under test.
-    pub(crate) const ALL: Features = Features::LongTasks;
+    pub(crate) const ALL: Features = Features::Reruns;
 }
 
 const FEATURES: [(&str, Features, Feature); 8] = [

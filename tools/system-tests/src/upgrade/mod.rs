@@ -4,7 +4,7 @@
 //! the replicas agree at the end. A timed run also checks that writes pause for less than a second.
 //!
 //! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `requests` (what must keep
-//! working), `workflow` (what must finish), `new_features` (what must wait), `backlog`, `pause`.
+//! working), `workflow` (what must finish), `new_features` (what must wait for 0.4), `backlog`, `pause`.
 
 mod backlog;
 mod new_features;
@@ -30,7 +30,7 @@ use crate::features::tasks::{self, Features};
 use crate::load::verdict::{judge, wait_until_drained};
 use crate::load::{self, Shared};
 use crate::upgrade::new_features::NewFeatures;
-use crate::upgrade::nodes::{Nodes, Programs, Version};
+use crate::upgrade::nodes::{Nodes, Programs, Version, shorten_log};
 pub use crate::upgrade::releases::{RELEASES, Release};
 use crate::upgrade::workflow::Workflow;
 use crate::variables;
@@ -46,7 +46,7 @@ pub enum Scenario {
     Behind,
     /// Upgrade two nodes, then return both to the release while an upgraded node leads.
     Back,
-    /// Upgrade with a long queue, which must leave memory only after the last node.
+    /// Upgrade with a long queue, which must leave memory exactly if all members support that.
     Backlog,
     /// Upgrade one node of a release that is too old and return it. Upgrade it again, then restart all nodes upgraded.
     Refused,
@@ -95,9 +95,7 @@ pub fn test(version: &str, scenario: Scenario) -> Result<()> {
 
 /// Runs a scenario and returns the longest pause of writes.
 fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Duration> {
-    // A leader of 0.4.0 can restart a large snapshot without end; see `docs/upgrade.md`.
-    let has_short_log = !matches!(scenario, Scenario::Backlog);
-    let mut nodes = Nodes::found(programs, name, has_short_log)?;
+    let mut nodes = Nodes::found(programs, prepare(programs, scenario, name)?, name)?;
     let servers = nodes.cluster.addrs();
     let shared = Shared::new(COMMANDS, &servers).in_own_queues();
     let (pause, ledger) = load::run(&shared, 1, CONNECTIONS, || {
@@ -107,13 +105,14 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
             states: 0,
             open: Vec::new(),
             workflows: VecDeque::new(),
+            prepared: None,
         };
         let pause = pause::longest_pause(&servers, || match scenario {
             Scenario::OldLeader => rolling(&mut nodes, &mut usage, NODES - 1),
             Scenario::NewLeader => rolling(&mut nodes, &mut usage, 0),
             Scenario::Behind => behind(&mut nodes, programs.release),
             Scenario::Back => back(&mut nodes, &mut usage),
-            Scenario::Backlog => backlog::upgrade(&mut nodes),
+            Scenario::Backlog => backlog::upgrade(&mut nodes, programs.release),
             Scenario::Refused => refused(&mut nodes, &mut usage),
         })?;
         usage.end()?;
@@ -132,16 +131,31 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
     Ok(pause)
 }
 
+/// Returns the cluster of a scenario, before its start.
+fn prepare(programs: &Programs, scenario: Scenario, name: &str) -> Result<Cluster> {
+    let mut cluster = Cluster::new(&programs.old, name, false)?;
+    // A leader of 0.4.0 can restart a large snapshot without end; see `docs/upgrade.md`.
+    if scenario != Scenario::Backlog {
+        shorten_log(&mut cluster);
+    }
+    // These scenarios choose the leader, and send requests that a client cannot retry after an election.
+    let is_steady = matches!(scenario, Scenario::OldLeader | Scenario::NewLeader | Scenario::Back);
+    Ok(if is_steady { cluster.steady() } else { cluster })
+}
+
 /// Upgrades the nodes in their order. The node `leader` leads all shards whenever it runs.
 fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()> {
     nodes.lead(leader)?;
     nodes.back_up()?;
     usage.check()?;
-    let has_workflows = usage.release.features >= Features::LongTasks;
-    let new_features = has_workflows.then(|| NewFeatures::prepare(&usage.servers)).transpose()?;
+    let must_wait = usage.release.features == Features::LongTasks;
+    let new_features = must_wait.then(|| NewFeatures::prepare(&usage.servers, 0)).transpose()?;
     for (place, name) in NAMES.iter().enumerate() {
         nodes.upgrade(place)?;
         nodes.lead(leader)?;
+        if place < leader && usage.release.features >= Features::LongTasks {
+            requests::check_empty_purge(usage.servers[place], &format!("purge-{name}"))?;
+        }
         nodes.check_versions()?;
         usage.check().with_context(|| format!("after the upgrade of {name}"))?;
         if place < NODES - 1 {
@@ -215,6 +229,8 @@ struct Usage {
     open: Vec<StartedBatch>,
     /// Workflows that have begun, oldest first.
     workflows: VecDeque<Workflow>,
+    /// Data of the last state for the features of version 0.5, if the release has them.
+    prepared: Option<NewFeatures>,
 }
 
 impl Usage {
@@ -235,6 +251,11 @@ impl Usage {
         if self.release.features >= Features::LongTasks {
             self.rotate_workflows()?;
         }
+        if self.release.features >= Features::Reruns {
+            let earlier = self.prepared.take().map_or_else(|| NewFeatures::prepare(&self.servers, 0), Ok)?;
+            earlier.check_effects()?;
+            self.prepared = Some(NewFeatures::prepare(&self.servers, self.states)?);
+        }
         println!("state {}: the release's features work ({:.1} s)", self.states, begun.elapsed().as_secs_f64());
         Ok(())
     }
@@ -253,6 +274,7 @@ impl Usage {
 
     /// Ends the batches of all states.
     fn end(&self) -> Result<()> {
+        self.prepared.iter().try_for_each(NewFeatures::check_effects)?;
         let clients = |number: usize| Clients::new(&self.servers, number, String::new());
         self.workflows.iter().enumerate().try_for_each(|(number, workflow)| workflow.end(&clients(number)))?;
         self.open.iter().enumerate().try_for_each(|(number, batch)| batch.end(&clients(number / NODES + number)))

@@ -47,12 +47,8 @@ pub(super) struct Nodes<'a> {
 
 impl<'a> Nodes<'a> {
     /// Founds a cluster of the old version.
-    pub(super) fn found(programs: &'a Programs, name: &str, has_short_log: bool) -> Result<Nodes<'a>> {
-        let mut cluster = Cluster::new(&programs.old, name, false)?;
+    pub(super) fn found(programs: &'a Programs, mut cluster: Cluster, name: &str) -> Result<Nodes<'a>> {
         cluster.option("--shards", SHARDS);
-        if has_short_log {
-            shorten_log(&mut cluster);
-        }
         if programs.release.features >= Features::TaskOptions {
             cluster.option("--webhook-targets", "127.0.0.1/32");
         }

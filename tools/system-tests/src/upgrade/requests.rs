@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use anyhow::{Result, ensure};
 use harness::{PATIENCE, eventually};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::features::client::Retrying;
+use crate::features::client::{Retrying, path_of};
 use crate::features::tasks::Features;
 use crate::features::{Clients, expect};
 use crate::upgrade::releases::Release;
@@ -33,6 +33,9 @@ pub(super) fn check_warnings(release: Release, upgraded: SocketAddr, queue: &str
     } else {
         expect(&returned, "/warnings/0/field", &json!("delaySeconds"))?;
     }
+    if release.features >= Features::Reruns {
+        return client.post("/cluster/time/reset", &json!({})).map(drop);
+    }
     // During an election, the refusal has another reason.
     eventually(PATIENCE, || {
         let refused = harness::ask(upgraded, "POST", "/cluster/time/reset", None, "{}")?;
@@ -40,4 +43,23 @@ pub(super) fn check_warnings(release: Release, upgraded: SocketAddr, queue: &str
         ensure!(refused.status == 503 && names_it, "a new feature returned {refused}");
         Ok(())
     })
+}
+
+/// Checks that a purge of no ids at `upgraded` deletes nothing. A leader of version 0.5.0 or earlier takes an empty
+/// list for no condition, so `upgraded` must neither pass the filter on unchanged nor redirect the client.
+pub(super) fn check_empty_purge(upgraded: SocketAddr, queue: &str) -> Result<()> {
+    let client = Retrying(vec![upgraded]);
+    client.create(queue, json!({ "command": queue, "payload": 1, "maxAttempts": 2 }))?;
+    let dead = client.exhaust(queue, "planned")?;
+    let purge = |query: &str, ids: Value| {
+        let body = json!({ "filter": { "ids": ids }, "confirm": "purge" });
+        let operation = client.finished(&client.post(&format!("/v1/codeq/dlq/purge{query}"), &body)?)?;
+        expect(&operation, "/state", &json!("SUCCEEDED")).map(|()| operation)
+    };
+    for query in ["", "?redirect=true"] {
+        expect(&purge(query, json!([]))?, "/changed", &json!(0))?;
+        expect(&client.get(&path_of(&dead)?)?, "/state", &json!("DEAD"))?;
+    }
+    // The same request with an id shows that only the empty list has kept the task.
+    expect(&purge("", json!([dead["id"]]))?, "/changed", &json!(1))
 }
