@@ -14,6 +14,7 @@ use harness::{Answer, Client, PATIENCE};
 use serde_json::Value;
 
 use crate::cluster::is_unavailable;
+use crate::ledger::Ledger;
 
 /// The pause before a request is repeated.
 pub(crate) const PAUSE: Duration = Duration::from_millis(200);
@@ -23,6 +24,7 @@ pub(crate) struct Servers {
     addrs: Vec<SocketAddr>,
     /// The queue of the clients.
     pub(crate) queue: String,
+    ledger: Mutex<Ledger>,
     /// When a node last served a request.
     served: Mutex<Instant>,
     /// The first failure, which ends all clients.
@@ -42,7 +44,17 @@ pub(crate) struct Connection<'a> {
 
 impl Servers {
     pub(crate) fn new(addrs: Vec<SocketAddr>, queue: &str) -> Servers {
-        Servers { addrs, queue: queue.to_owned(), served: Mutex::new(Instant::now()), failure: OnceLock::new() }
+        Servers {
+            addrs,
+            queue: queue.to_owned(),
+            ledger: Mutex::default(),
+            served: Mutex::new(Instant::now()),
+            failure: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        lock(&self.ledger)
     }
 
     /// Returns the connection of the client `number`. Successive clients use different nodes.

@@ -18,6 +18,7 @@ mod disks;
 pub mod faults;
 mod features;
 pub mod full;
+mod ledger;
 pub mod load;
 pub mod soak;
 pub mod upgrade;

@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::backlog::ledger::{Place, READY};
 use crate::backlog::queue::Queue;
-use crate::connections::{Connection, lock};
+use crate::connections::Connection;
+use crate::ledger::order::{Place, READY};
 
 /// Tasks that are listed: more than a head in memory, and more than a page.
 const LISTED: usize = 1_000;
@@ -17,7 +17,7 @@ pub(super) fn check(queue: &Queue) -> Result<()> {
     check_list(queue, &mut connection, "DELAYED", READY + 1)?;
     for (state, rank, new_rank) in [("READY", READY, 0_u64), ("DELAYED", READY + 2, 1)] {
         // Three tasks, because each request brings its task into memory.
-        let take = || lock(&queue.ledger).take_middle(rank);
+        let take = || queue.servers.ledger().take_middle(rank);
         let (read, edited, cancelled) = (take()?, take()?, take()?);
         check_task(queue, read, state, rank)?;
 
@@ -29,7 +29,7 @@ pub(super) fn check(queue: &Queue) -> Result<()> {
         check_task(queue, cancelled, "CANCELLED", rank)
             .with_context(|| format!("the cancellation returned {answer}"))?;
 
-        let mut ledger = lock(&queue.ledger);
+        let mut ledger = queue.servers.ledger();
         ledger.put_back(read, rank);
         ledger.put_back(edited, new_rank);
         ledger.cancelled += 1;
@@ -50,8 +50,8 @@ fn check_task(queue: &Queue, place: Place, state: &str, rank: u64) -> Result<()>
 
 /// Checks that the list of a state begins with the tasks of `rank`, in their order.
 fn check_list(queue: &Queue, connection: &mut Connection<'_>, state: &str, rank: u64) -> Result<()> {
-    let mut expected = lock(&queue.ledger).of_rank(rank).take(LISTED).peekable();
-    let mut doubtful = lock(&queue.ledger).doubtful_tasks;
+    let mut expected = queue.servers.ledger().of_rank(rank).take(LISTED).peekable();
+    let mut doubtful = queue.servers.ledger().doubtful_tasks;
     let name = &queue.servers.queue;
     let list = format!("/v1/codeq/tasks?command={name}&state={state}&order=queue&limit=500&consistency=linearizable");
     let mut path = list.clone();

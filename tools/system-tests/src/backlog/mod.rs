@@ -1,10 +1,9 @@
 //! Fills nodes that have little memory with a backlog, measures their memory and their start, and drains them while
 //! leaders are killed. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `nodes`, `queue` (the clients), `requests`, `ledger` (the check of the order), `middle`. The soak, an
+//! Reading order: `nodes`, `queue` (the clients), `requests`, `middle`. The soak, an
 //! upgrade scenario and the benchmarks use the same clients.
 
-mod ledger;
 mod middle;
 mod nodes;
 mod queue;

@@ -3,18 +3,19 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::backlog::ledger::{Claim, DUE_TIMES, Ledger, Place, READY};
 use crate::backlog::requests::{self, CLAIM_COUNT, DELAY, DiskFull};
-use crate::connections::{Connection, Servers, lock, while_progressing};
+use crate::connections::{Connection, Servers, while_progressing};
+use crate::ledger::Claim;
+use crate::ledger::order::{DUE_TIMES, Place, READY};
 
 const PRODUCERS: usize = 3;
 const WORKERS: usize = 12;
@@ -61,9 +62,6 @@ pub struct Queue {
     begun: OffsetDateTime,
     /// What the ids of all tasks begin with.
     id_prefix: OnceLock<String>,
-    pub(super) ledger: Mutex<Ledger>,
-    /// The creations that were refused at least in part, and the last reason.
-    refusals: Mutex<(u64, String)>,
     was_empty: AtomicBool,
 }
 
@@ -85,18 +83,16 @@ impl Queue {
             shape,
             begun: OffsetDateTime::now_utc(),
             id_prefix: OnceLock::new(),
-            ledger: Mutex::default(),
-            refusals: Mutex::default(),
             was_empty: AtomicBool::new(false),
         }
     }
 
     pub(super) fn created(&self) -> u64 {
-        lock(&self.ledger).created
+        self.servers.ledger().expected.count()
     }
 
     pub(super) fn delivered(&self) -> u64 {
-        lock(&self.ledger).delivered
+        self.servers.ledger().delivered.count()
     }
 
     pub(super) fn path_of(&self, place: Place) -> String {
@@ -127,12 +123,12 @@ impl Queue {
         self.share(plan, |connection, _, count| {
             let (follows_empty, repeats) = (self.was_empty.load(SeqCst), connection.repeats);
             let claimed = requests::claim(connection, &self.servers.queue, count)?;
-            lock(&self.ledger).doubtful_grants += (connection.repeats - repeats) * count;
+            self.servers.ledger().doubtful_grants += (connection.repeats - repeats) * count;
             let Some(claimed) = claimed else {
                 self.was_empty.store(true, SeqCst);
                 return Ok(ControlFlow::Break(()));
             };
-            lock(&self.ledger).on_claim(Claim { index: claimed.index, places: claimed.places, follows_empty });
+            self.servers.ledger().on_claim(Claim { index: claimed.index, places: claimed.places, follows_empty });
             requests::complete(connection, &claimed.results).map(ControlFlow::Continue)
         })?;
         Ok(self.delivered() - before)
@@ -153,8 +149,8 @@ impl Queue {
         })?;
         let [enqueued, completed] = connection.counts(["enqueuedTotal", "completedTotal"])?;
         // A copy, so that the progress can be read meanwhile.
-        let ledger = lock(&self.ledger).clone();
-        let Ledger { delivered, cancelled, .. } = ledger;
+        let ledger = self.servers.ledger().clone();
+        let (delivered, cancelled) = (ledger.delivered.count(), ledger.cancelled);
         ledger.check_once()?;
         ensure!(
             completed == delivered && enqueued == delivered + cancelled,
@@ -167,7 +163,7 @@ impl Queue {
     /// Checks the counts at each node, before the first claim.
     pub(crate) fn check_counts(&self) -> Result<()> {
         let ([ready, delayed], doubtful, cancelled) = {
-            let ledger = lock(&self.ledger);
+            let ledger = self.servers.ledger();
             (ledger.waiting(), ledger.doubtful_tasks, ledger.cancelled)
         };
         for mut connection in self.servers.connections() {
@@ -228,13 +224,15 @@ impl Queue {
                 self.id_prefix.get_or_init(|| prefix);
             }
             count -= created.places.count();
-            lock(&self.ledger).on_created(&created.places, created.doubtful);
+            let mut ledger = self.servers.ledger();
+            ledger.expected.append(&created.places);
+            ledger.doubtful_tasks += created.doubtful;
             let Some(refusal) = created.refusal else { return Ok(ControlFlow::Break(())) };
             if refusal.contains("storage.diskLow") && begun.elapsed() >= FULL_FOR {
                 return Err(DiskFull(refusal).into());
             }
-            let mut refusals = lock(&self.refusals);
-            *refusals = (refusals.0 + 1, refusal);
+            ledger.refused += 1;
+            ledger.refusal = Some(refusal);
             Ok(ControlFlow::Continue(format!("{count} tasks are refused")))
         });
         created.with_context(|| format!("the fill has ended: {self}"))
@@ -252,10 +250,6 @@ impl Queue {
 
 impl fmt::Display for Queue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} tasks created, {} delivered", self.created(), self.delivered())?;
-        match &*lock(&self.refusals) {
-            (0, _) => Ok(()),
-            (count, last) => write!(f, "; {count} refusals, the last one: {last}"),
-        }
+        self.servers.ledger().fmt(f)
     }
 }

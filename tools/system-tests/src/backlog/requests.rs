@@ -11,8 +11,9 @@ use anyhow::{Context, Result, ensure};
 use harness::Answer;
 use serde_json::Value;
 
-use crate::backlog::ledger::{ID_BYTES, ID_PREFIX_BYTES, Place, Places};
 use crate::connections::{Connection, is_item_unavailable, strings, while_progressing};
+use crate::ledger::Ids;
+use crate::ledger::order::{ID_BYTES, ID_PREFIX_BYTES, Place};
 
 /// The highest value of `limits.batchClaim`.
 pub(super) const CLAIM_COUNT: u64 = 100;
@@ -35,7 +36,7 @@ impl std::error::Error for DiskFull {}
 /// The outcome of a creation.
 #[derive(Default)]
 pub(super) struct Created {
-    pub(super) places: Places,
+    pub(super) places: Ids,
     pub(super) id_prefix: Option<String>,
     /// The most tasks that it can have created without an acknowledgement.
     pub(super) doubtful: u64,
@@ -47,7 +48,7 @@ pub(super) struct Created {
 pub(super) struct Claimed {
     /// The index of its entry.
     pub(super) index: u64,
-    pub(super) places: Places,
+    pub(super) places: Ids,
     /// A JSON object for each task, which completes it.
     pub(super) results: Vec<String>,
 }
@@ -59,7 +60,7 @@ pub(super) fn create(connection: &mut Connection<'_>, task: &str, rank: u64, cou
     let answer = send(connection, "/v1/codeq/tasks/batch", &body)?;
     let mut created = Created { doubtful: (connection.repeats - repeats) * count, ..Created::default() };
     for task in objects(&answer, r#""id":""#)? {
-        created.places.push(Place::new(rank, task)?);
+        created.places.push(Place::new(rank, task)?.0);
         created.id_prefix.get_or_insert_with(|| task[..ID_PREFIX_BYTES].to_owned());
     }
     if created.places.count() < count {
@@ -82,7 +83,7 @@ pub(super) fn claim(connection: &mut Connection<'_>, queue: &str, count: u64) ->
         return Ok(None);
     }
     let before_payload = format!(r#"","command":"{queue}","payload":""#);
-    let (mut places, mut results) = (Places::default(), Vec::new());
+    let (mut places, mut results) = (Ids::default(), Vec::new());
     for task in objects(&answer, r#""id":""#)? {
         let read = || {
             let (id, rest) = task.split_at_checked(ID_BYTES)?;
@@ -92,7 +93,7 @@ pub(super) fn claim(connection: &mut Connection<'_>, queue: &str, count: u64) ->
             Some((id, rank, token))
         };
         let (id, rank, token) = read().with_context(|| format!("cannot read the claimed task {task}"))?;
-        places.push(Place::new(rank.into(), id)?);
+        places.push(Place::new(rank.into(), id)?.0);
         results.push(format!(r#"{{"taskId":"{id}","leaseToken":"{token}","status":"COMPLETED","result":{{}}}}"#));
     }
     ensure!(!results.is_empty(), "a claim returned {answer}");

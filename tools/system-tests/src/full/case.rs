@@ -6,11 +6,12 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::connections::{Servers, lock, while_progressing};
+use crate::connections::{Servers, while_progressing};
 use crate::full::kinds::{Kind, QUEUE};
 use crate::full::nodes::{Figures, Nodes};
 use crate::full::producers::{Producers, REFUSED_FOR};
 use crate::full::workers;
+use crate::ledger::id;
 
 /// The command that deletes large tasks if no refusal names one.
 const CLEANUP: &str = "codeq task cleanup --older-than 0s";
@@ -30,11 +31,11 @@ impl Case {
     /// Runs the case and prints its figures. After a failure, also prints the ends of the logs.
     pub(super) fn run(&self, codeq: &Path) -> Result<()> {
         let mut nodes = Nodes::new(codeq, &self.name(), self.node_count, self.disk_mib << 20)?;
-        let producers = Producers::new(self.kind, self.disk_mib);
+        let producers = Producers::new(nodes.servers.clone(), self.kind, self.disk_mib);
         let mut run = Run { case: self, producers, figures: Figures::default(), notes: Vec::new() };
         let outcome = run.play(&mut nodes);
         let verdict = if outcome.is_ok() { "ok" } else { "failed" };
-        let accepted = lock(&run.producers.ledger).task_count();
+        let accepted = run.producers.task_count();
         println!("{} {verdict}: {accepted} tasks; {}; {}", self.name(), run.figures, run.notes.join("; "));
         if outcome.is_err() {
             nodes.print_logs();
@@ -64,11 +65,11 @@ impl Run<'_> {
             }
             producers.create_keyed(&mut nodes.servers.connection(0))
         })?;
-        lock(&producers.ledger).tasks.push(first.clone());
+        nodes.servers.ledger().expected.push(id(&first)?);
 
         producers.begin_waves();
-        let refusal = nodes.phase("fill", figures, || producers.fill(&nodes.servers))?;
-        let accepted = lock(&producers.ledger).task_count();
+        let refusal = nodes.phase("fill", figures, || producers.fill())?;
+        let accepted = producers.task_count();
         notes.push(format!("full at {accepted} tasks: \"{refusal}\""));
         ensure!(accepted > kind.create_count(), "the empty servers refuse the first request");
         if kind == Kind::Delayed {
@@ -79,9 +80,9 @@ impl Run<'_> {
         nodes.kill()?;
         nodes.spawn()?;
         nodes.phase("restart", figures, || nodes.wait_until_ready())?;
-        nodes.phase("refill", figures, || producers.fill(&nodes.servers))?;
+        nodes.phase("refill", figures, || producers.fill())?;
         nodes.phase("repeat", figures, || repeat_key(&nodes.servers, producers, &first))?;
-        nodes.phase("drain", figures, || workers::drain(&nodes.servers, kind, &lock(&producers.ledger)))?;
+        nodes.phase("drain", figures, || workers::drain(kind, producers))?;
         nodes.phase("recover", figures, || recover(nodes, case, producers, notes))?;
         nodes.kill()
     }

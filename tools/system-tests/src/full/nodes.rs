@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -31,7 +32,7 @@ pub(super) struct Nodes {
     _folder: Folder,
     /// The process ids of the running nodes.
     processes: Vec<u32>,
-    pub(super) servers: Servers,
+    pub(super) servers: Arc<Servers>,
 }
 
 /// The extremes over all nodes and phases, and the length of each phase.
@@ -56,7 +57,7 @@ impl Nodes {
             disks.push(disk);
             caps.push(MemoryCap::new(&format!("{name}-{node}"), MEMORY_BYTES));
         }
-        let servers = Servers::new((0..count).map(|place| cluster.addr(place)).collect(), QUEUE);
+        let servers = Servers::new((0..count).map(|place| cluster.addr(place)).collect(), QUEUE).into();
         Ok(Nodes { cluster, disks, caps, _folder: folder, processes: Vec::new(), servers })
     }
 

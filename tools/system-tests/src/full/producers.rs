@@ -1,8 +1,8 @@
 //! Creates tasks until the servers refuse them, and records the acknowledged ones.
 
 use std::ops::ControlFlow;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -14,6 +14,7 @@ use time::format_description::well_known::Rfc3339;
 use crate::cluster::NODES;
 use crate::connections::{Connection, PAUSE, Servers, is_item_unavailable, lock, strings, while_progressing};
 use crate::full::kinds::Kind;
+use crate::ledger::id;
 
 /// A server counts as full when it has refused all tasks for this long.
 pub(super) const REFUSED_FOR: Duration = Duration::from_secs(3);
@@ -30,18 +31,12 @@ pub(super) struct Producers {
     next: AtomicU64,
     /// The time at which delayed tasks become due together. Without it, each has a delay of one second.
     wave: Mutex<Option<Wave>>,
-    pub(super) ledger: Mutex<Ledger>,
-}
-
-/// What the servers have answered.
-#[derive(Default)]
-pub(super) struct Ledger {
-    /// The ids of the acknowledged tasks outside batches.
-    pub(super) tasks: Vec<String>,
+    /// Their ledger has the tasks outside batches.
+    pub(super) servers: Arc<Servers>,
     /// The ids of the acknowledged batches.
-    pub(super) batches: Vec<String>,
+    pub(super) batches: Mutex<Vec<String>>,
     /// The first refusal since the last acknowledgement.
-    refused_since: Option<Instant>,
+    refused_since: Mutex<Option<Instant>>,
 }
 
 struct Wave {
@@ -50,17 +45,16 @@ struct Wave {
     due: OffsetDateTime,
 }
 
-impl Ledger {
+impl Producers {
+    pub(super) fn new(servers: Arc<Servers>, kind: Kind, disk_mib: u64) -> Producers {
+        let members = kind.task_members(disk_mib);
+        let (next, wave, batches, refused_since) = Default::default();
+        Producers { kind, members, next, wave, servers, batches, refused_since }
+    }
+
     /// The number of acknowledged tasks, including those in batches.
     pub(super) fn task_count(&self) -> usize {
-        self.tasks.len() + self.batches.len() * Kind::Batches.create_count()
-    }
-}
-
-impl Producers {
-    pub(super) fn new(kind: Kind, disk_mib: u64) -> Producers {
-        let members = kind.task_members(disk_mib);
-        Producers { kind, members, next: AtomicU64::new(0), wave: Mutex::default(), ledger: Mutex::default() }
+        self.servers.ledger().expected.count() as usize + lock(&self.batches).len() * Kind::Batches.create_count()
     }
 
     /// Sends a task that always has the same idempotency key, and returns its id.
@@ -72,9 +66,9 @@ impl Producers {
     }
 
     /// Creates tasks at all nodes until they are full. Returns the detail of the last refusal.
-    pub(super) fn fill(&self, servers: &Servers) -> Result<String> {
-        lock(&self.ledger).refused_since = None;
-        let last = &Mutex::new(String::new());
+    pub(super) fn fill(&self) -> Result<String> {
+        *lock(&self.refused_since) = None;
+        let (servers, last) = (&self.servers, &Mutex::new(String::new()));
         std::thread::scope(|scope| {
             for number in 0..NODES {
                 scope.spawn(move || {
@@ -90,7 +84,7 @@ impl Producers {
     fn fill_at(&self, connection: &mut Connection<'_>) -> Result<String> {
         loop {
             let Some(refusal) = self.offer_many(connection)? else { continue };
-            if lock(&self.ledger).refused_since.get_or_insert_with(Instant::now).elapsed() >= REFUSED_FOR {
+            if lock(&self.refused_since).get_or_insert_with(Instant::now).elapsed() >= REFUSED_FOR {
                 return Ok(refusal);
             }
             std::thread::sleep(PAUSE);
@@ -121,6 +115,7 @@ impl Producers {
             if accepted == 0 && refusal.is_none() {
                 return Ok(ControlFlow::Continue("all new tasks return 503 or 504".to_owned()));
             }
+            self.servers.ledger().refused += u64::from(refusal.is_some());
             Ok(ControlFlow::Break(refusal))
         })
     }
@@ -130,10 +125,13 @@ impl Producers {
         let is_batch = self.kind == Kind::Batches;
         let ids = strings(answer, if is_batch { "batchId" } else { "id" })?;
         if !ids.is_empty() {
-            let mut ledger = lock(&self.ledger);
-            ledger.refused_since = None;
-            let known = if is_batch { &mut ledger.batches } else { &mut ledger.tasks };
-            known.extend(ids.iter().copied().map(String::from));
+            *lock(&self.refused_since) = None;
+        }
+        for text in &ids {
+            match is_batch {
+                true => lock(&self.batches).push((*text).to_owned()),
+                false => self.servers.ledger().expected.push(id(text)?),
+            }
         }
         Ok(ids.len())
     }
@@ -178,7 +176,7 @@ impl Producers {
         let Some(wave) = wave.as_mut() else { return Ok(r#""delaySeconds":1"#.to_owned()) };
         let now = OffsetDateTime::now_utc();
         if wave.due <= now {
-            let accepted = lock(&self.ledger).task_count().max(1);
+            let accepted = self.task_count().max(1);
             let missing = TASKS_EXPECTED.saturating_sub(accepted).max(TASKS_EXPECTED / 6);
             let estimate = wave.begun.elapsed().mul_f64(missing as f64 / accepted as f64);
             // The limit protects against a stall during the measurement.

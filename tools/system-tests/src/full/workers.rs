@@ -1,41 +1,40 @@
 //! Drains the queue, and checks that every acknowledged task has ended.
 
-use std::collections::HashSet;
 use std::ops::ControlFlow;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::connections::{Connection, PAUSE, Servers, is_item_unavailable, lock, strings, while_progressing};
+use crate::connections::{Connection, PAUSE, is_item_unavailable, lock, strings, while_progressing};
 use crate::full::kinds::{Kind, QUEUE};
-use crate::full::producers::Ledger;
+use crate::full::producers::Producers;
+use crate::ledger::{Ids, id, text};
 
 const WORKERS: usize = 100;
 
 /// The tasks of a claim whose response was lost return after this time, which must be below [`harness::PATIENCE`].
 const LEASE_SECONDS: u64 = 60;
 
-/// Runs workers until no task is left, and compares the ended tasks with `ledger`.
-pub(super) fn drain(servers: &Servers, kind: Kind, ledger: &Ledger) -> Result<()> {
-    let delivered = &Mutex::new(HashSet::<String>::with_capacity(ledger.task_count()));
+/// Runs workers until no task is left, and compares the ended tasks with the acknowledged ones.
+pub(super) fn drain(kind: Kind, producers: &Producers) -> Result<()> {
+    let servers = &producers.servers;
     let is_over = &AtomicBool::new(false);
     std::thread::scope(|scope| {
         for number in 0..WORKERS {
             scope.spawn(move || {
                 let mut worker = Worker::new(servers.connection(number), kind);
                 while !is_over.load(Ordering::Relaxed) && servers.check().is_ok() {
-                    servers.abort_on(worker.work().map(|ids| lock(delivered).extend(ids)));
+                    servers.abort_on(worker.work().map(|ids| servers.ledger().delivered.append(&ids)));
                 }
             });
         }
-        servers.abort_on(wait_until_ended(&mut servers.connection(0), kind, ledger));
+        servers.abort_on(wait_until_ended(&mut servers.connection(0), kind, producers));
         is_over.store(true, Ordering::Relaxed);
     });
     servers.check()?;
-    let delivered = lock(delivered);
+    let ledger = servers.ledger().clone();
     let mut connection = servers.connection(0);
-    for id in ledger.tasks.iter().filter(|id| !delivered.contains(id.as_str())) {
+    for id in ledger.expected.without(&ledger.delivered).map(text) {
         // A failing task also ends if the responses to both of its claims are lost.
         let task = connection.send("GET", &format!("/v1/codeq/tasks/{id}"), "")?;
         ensure!(task.json()?["state"] == "DEAD", "no worker received the acknowledged task {id}: {task}");
@@ -44,9 +43,10 @@ pub(super) fn drain(servers: &Servers, kind: Kind, ledger: &Ledger) -> Result<()
 }
 
 /// Waits until all batches have succeeded and the queue is empty. Checks that all its tasks have ended as reported.
-fn wait_until_ended(connection: &mut Connection<'_>, kind: Kind, ledger: &Ledger) -> Result<()> {
+fn wait_until_ended(connection: &mut Connection<'_>, kind: Kind, producers: &Producers) -> Result<()> {
     let total = if kind == Kind::Failing { "deadTotal" } else { "completedTotal" };
-    let mut batches = ledger.batches.as_slice();
+    let batches = lock(&producers.batches).clone();
+    let mut batches = batches.as_slice();
     while_progressing(|| {
         while let [id, later @ ..] = batches {
             let batch = connection.get(&format!("/v1/codeq/batches/{id}"))?.json()?;
@@ -63,7 +63,7 @@ fn wait_until_ended(connection: &mut Connection<'_>, kind: Kind, ledger: &Ledger
             let tasks = format!("{ready} ready, {delayed} delayed and {leased} leased tasks");
             return Ok(ControlFlow::Continue(format!("{tasks} and {} batches after {claims} grants", batches.len())));
         }
-        let acknowledged = ledger.task_count() as u64;
+        let acknowledged = producers.task_count() as u64;
         ensure!(
             ended == created && ended >= acknowledged,
             "{acknowledged} tasks were acknowledged; the empty queue has enqueuedTotal {created} and {total} {ended}"
@@ -89,7 +89,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Sends one claim and reports its tasks. Returns their ids.
-    pub(super) fn work(&mut self) -> Result<Vec<String>> {
+    pub(super) fn work(&mut self) -> Result<Ids> {
         let answer = self.connection.send("POST", "/v1/codeq/tasks/claim/batch", &self.claim)?;
         ensure!([200, 204].contains(&answer.status), "a claim returned {answer}");
         let (ids, tokens) = (strings(&answer, "id")?, strings(&answer, "leaseToken")?);
@@ -101,7 +101,9 @@ impl<'a> Worker<'a> {
         while !results.is_empty() {
             results = self.report(results)?;
         }
-        Ok(ids.into_iter().map(String::from).collect())
+        let mut delivered = Ids::default();
+        ids.into_iter().try_for_each(|text| id(text).map(|id| delivered.push(id)))?;
+        Ok(delivered)
     }
 
     /// Sends results, and returns those that must be sent again.

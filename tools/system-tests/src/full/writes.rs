@@ -75,7 +75,7 @@ fn measure(codeq: &Path, server: &Server, payload_bytes: usize, completion: Comp
             printed(&mut checkpoint)?;
         }
         while_progressing(|| {
-            while producer.counts(["ready"])? != [0] && !worker.work()?.is_empty() {}
+            while producer.counts(["ready"])? != [0] && worker.work()?.count() > 0 {}
             let [created, completed] = producer.counts(["enqueuedTotal", "completedTotal"])?;
             Ok(match created - completed {
                 0 => ControlFlow::Break(()),

@@ -4,7 +4,6 @@
 //! a request with unknown outcome if the request is idempotent, and otherwise records the outcome as unknown. Any other
 //! response is a violation.
 
-pub(crate) mod ledger;
 pub(crate) mod verdict;
 
 use std::net::SocketAddr;
@@ -17,7 +16,9 @@ use base::rng::SplitMix;
 use harness::{Answer, Client, Unknown};
 use serde_json::{Value, json};
 
-use crate::load::ledger::{Grant, Id, Ledger, Number, command_of, id, payload_of, result_of, text};
+use crate::connections::lock;
+use crate::ledger::attempts::{Grant, command_of, payload_of, result_of};
+use crate::ledger::{Id, Ledger, Number, id, text};
 
 /// State that the connections share.
 pub(crate) struct Shared {
@@ -33,6 +34,7 @@ pub(crate) struct Shared {
     /// Whether some claims name no queue, and so take tasks of any queue.
     claims_anywhere: bool,
     writes: Mutex<Vec<Write>>,
+    ledger: Mutex<Ledger>,
 }
 
 /// An acknowledged creation or result.
@@ -83,6 +85,7 @@ impl Shared {
             commands,
             claims_anywhere: true,
             writes: Mutex::default(),
+            ledger: Mutex::default(),
         }
     }
 
@@ -153,25 +156,20 @@ pub(crate) fn run<T>(
     connections: u16,
     meanwhile: impl FnOnce() -> Result<T>,
 ) -> Result<(T, Ledger)> {
-    let ledger = Mutex::new(Ledger::default());
     let result = std::thread::scope(|scope| {
         for number in 1..=u64::from(connections) {
             let connection = Connection::new(shared, seed, number);
-            let ledger = &ledger;
-            scope.spawn(move || {
-                let told = connection.run();
-                ledger.lock().expect("nothing panics while it holds this lock").merge(told);
-            });
+            scope.spawn(move || connection.run());
         }
         let result = meanwhile();
         // Stop the threads even if `meanwhile` failed: the scope waits for them.
         shared.stop();
         result
     })?;
-    Ok((result, ledger.into_inner().expect("every thread has exited")))
+    Ok((result, std::mem::take(&mut lock(&shared.ledger))))
 }
 
-/// One connection and its ledger.
+/// One connection of the load.
 struct Connection<'a> {
     shared: &'a Shared,
     rng: SplitMix,
@@ -184,7 +182,6 @@ struct Connection<'a> {
     sent: Instant,
     next: Number,
     keys: Vec<(Number, Id)>,
-    ledger: Ledger,
 }
 
 /// The meaning of a response.
@@ -213,12 +210,11 @@ impl<'a> Connection<'a> {
             sent: Instant::now(),
             next: number << 40,
             keys: Vec::new(),
-            ledger: Ledger::default(),
         }
     }
 
     /// Runs until the load ends.
-    fn run(mut self) -> Ledger {
+    fn run(mut self) {
         while !self.shared.is_stopped() {
             let draining = self.shared.draining.load(Ordering::Relaxed);
             if !draining && self.shared.is_slowed.load(Ordering::Relaxed) {
@@ -237,7 +233,10 @@ impl<'a> Connection<'a> {
                 break;
             }
         }
-        self.ledger
+    }
+
+    fn ledger(&self) -> MutexGuard<'a, Ledger> {
+        lock(&self.shared.ledger)
     }
 
     /// Sends a request once, to a server that accepts the connection.
@@ -253,14 +252,10 @@ impl<'a> Connection<'a> {
         }
         let Some(client) = &mut self.client else { return Err(LoadEnded) };
         self.sent = Instant::now();
-        let answer = client.post(path, &body.to_string());
-        if answer.is_err() {
-            self.ledger.unanswered += 1;
-        }
-        let told = told(answer);
+        let told = told(client.post(path, &body.to_string()));
         if let ResponseKind::Refused | ResponseKind::Unknown = told {
             if let ResponseKind::Refused = told {
-                self.ledger.refused += 1;
+                self.ledger().refused += 1;
             }
             // Try another server.
             self.client = None;
@@ -288,7 +283,7 @@ impl<'a> Connection<'a> {
         match told {
             ResponseKind::Done(body) => return Some(body),
             ResponseKind::Refused | ResponseKind::Unknown => {}
-            ResponseKind::Other(answer) => self.ledger.wrong.push(format!("{what} returned {answer}")),
+            ResponseKind::Other(answer) => self.ledger().wrong.push(format!("{what} returned {answer}")),
         }
         None
     }
@@ -321,11 +316,11 @@ impl<'a> Connection<'a> {
     }
 
     fn created(&mut self, number: Number, task: &Value) -> Option<Id> {
-        let Some(id) = task["id"].as_str().and_then(id) else {
-            self.ledger.wrong.push(format!("a creation returned {task}"));
+        let Some(id) = task["id"].as_str().and_then(|text| id(text).ok()) else {
+            self.ledger().wrong.push(format!("a creation returned {task}"));
             return None;
         };
-        self.ledger.created.push((number, id));
+        self.ledger().on_numbered(id, number);
         self.acknowledged(number);
         self.shared.waiting.fetch_add(1, Ordering::Relaxed);
         if self.rng.one_in(READ_ONE_IN) {
@@ -342,7 +337,7 @@ impl<'a> Connection<'a> {
         // Ignore errors: the server may be down.
         let Ok(Ok(answer)) = Client::connect(addr).map(|mut client| client.get(&path)) else { return };
         if ![200, 503, 504].contains(&answer.status) {
-            self.ledger
+            self.ledger()
                 .wrong
                 .push(format!("reading the acknowledged task {} at another server returned {answer}", text(id)));
         }
@@ -352,22 +347,22 @@ impl<'a> Connection<'a> {
         let keyed = self.rng.one_in(3);
         let (number, body) = self.new_task(keyed);
         // Unknown until there is a response, in case the load ends first.
-        self.ledger.maybe_created.insert(number);
+        self.ledger().maybe_created.insert(number);
         let path = "/v1/codeq/tasks";
         let (told, _) = if keyed { self.insist(path, &body)? } else { (self.send(path, &body)?, false) };
         match told {
             ResponseKind::Done(task) => {
-                self.ledger.maybe_created.remove(&number);
+                self.ledger().maybe_created.remove(&number);
                 let id = self.created(number, &task);
                 if let Some(id) = id.filter(|_| keyed && self.keys.len() < KEYS_KEPT) {
                     self.keys.push((number, id));
                 }
             }
             ResponseKind::Refused => {
-                self.ledger.maybe_created.remove(&number);
+                self.ledger().maybe_created.remove(&number);
             }
             ResponseKind::Unknown => {}
-            ResponseKind::Other(answer) => self.ledger.wrong.push(format!("a creation returned {answer}")),
+            ResponseKind::Other(answer) => self.ledger().wrong.push(format!("a creation returned {answer}")),
         }
         Ok(())
     }
@@ -376,7 +371,7 @@ impl<'a> Connection<'a> {
         let count = 2 + self.rng.below(9);
         let keyed = self.rng.one_in(3);
         let (numbers, tasks): (Vec<Number>, Vec<Value>) = (0..count).map(|_| self.new_task(keyed)).unzip();
-        self.ledger.maybe_created.extend(&numbers);
+        self.ledger().maybe_created.extend(&numbers);
         let body = json!({ "tasks": tasks });
         let path = "/v1/codeq/tasks/batch";
         let (told, open) = if keyed { self.insist(path, &body)? } else { (self.send(path, &body)?, false) };
@@ -384,22 +379,22 @@ impl<'a> Connection<'a> {
             ResponseKind::Done(answer) => {
                 let results = answer["results"].as_array().cloned().unwrap_or_default();
                 if results.len() != numbers.len() {
-                    self.ledger.wrong.push(format!("a batch of {} creations returned {answer}", numbers.len()));
+                    self.ledger().wrong.push(format!("a batch of {} creations returned {answer}", numbers.len()));
                 }
                 for (number, result) in numbers.into_iter().zip(results) {
                     // A definitely rejected item was not created. Any other item without a task stays unknown.
                     let created = result["task"].is_object();
                     if created || (!open && result["definite"] != json!(false)) {
-                        self.ledger.maybe_created.remove(&number);
+                        self.ledger().maybe_created.remove(&number);
                     }
                     if created {
                         self.created(number, &result["task"]);
                     }
                 }
             }
-            ResponseKind::Refused => self.ledger.maybe_created.retain(|number| !numbers.contains(number)),
+            ResponseKind::Refused => numbers.iter().for_each(|number| _ = self.ledger().maybe_created.remove(number)),
             ResponseKind::Unknown => {}
-            ResponseKind::Other(answer) => self.ledger.wrong.push(format!("a batch of creations returned {answer}")),
+            ResponseKind::Other(answer) => self.ledger().wrong.push(format!("a batch of creations returned {answer}")),
         }
         Ok(())
     }
@@ -412,8 +407,8 @@ impl<'a> Connection<'a> {
         let body = self.task(number, true);
         let told = self.insist("/v1/codeq/tasks", &body)?.0;
         let task = self.done("a repeated creation", told);
-        if let Some(task) = task.filter(|task| task["id"].as_str().and_then(id) != Some(first)) {
-            self.ledger.wrong.push(format!("the repeated creation of {} returned {task}", text(first)));
+        if let Some(task) = task.filter(|task| task["id"].as_str().and_then(|text| id(text).ok()) != Some(first)) {
+            self.ledger().wrong.push(format!("the repeated creation of {} returned {task}", text(first)));
         }
         Ok(())
     }
@@ -433,15 +428,15 @@ impl<'a> Connection<'a> {
     /// Records a grant.
     fn granted(&mut self, task: &Value) -> Option<(Grant, String)> {
         let grant = || {
-            let id = id(task["id"].as_str()?)?;
+            let id = id(task["id"].as_str()?).ok()?;
             let attempt = u32::try_from(task["attempts"].as_u64()?).ok()?;
             let number = task["payload"]["number"].as_u64()?;
             Some((Grant { id, attempt, number }, task["leaseToken"].as_str()?.to_owned()))
         };
         let grant = grant();
         match &grant {
-            Some((grant, _)) => self.ledger.grants.push(*grant),
-            None => self.ledger.wrong.push(format!("a claim returned {task}")),
+            Some((grant, _)) => self.ledger().on_grant(*grant),
+            None => self.ledger().wrong.push(format!("a claim returned {task}")),
         }
         grant
     }
@@ -477,7 +472,7 @@ impl<'a> Connection<'a> {
         if let ResponseKind::Other(answer) = told
             && answer.status != 409
         {
-            self.ledger.wrong.push(format!("a nack returned {answer}"));
+            self.ledger().wrong.push(format!("a nack returned {answer}"));
         }
         Ok(())
     }
@@ -487,13 +482,13 @@ impl<'a> Connection<'a> {
         let result = result_of(grant.number, grant.attempt);
         let body = json!({ "status": "COMPLETED", "result": result, "leaseToken": token });
         // Unknown until a response says whether the result was accepted.
-        self.ledger.maybe_completed.entry(grant.id).or_default().push(grant.attempt);
+        self.ledger().task(grant.id, grant.number).reported.push(grant.attempt);
         let mut tries = 0;
         loop {
             tries += 1;
             match self.send(&path, &body)? {
                 ResponseKind::Done(_) => {
-                    self.ledger.completed.entry(grant.id).or_default().push(grant.attempt);
+                    self.ledger().task(grant.id, grant.number).completed.push(grant.attempt);
                     self.acknowledged(grant.number);
                     self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
                     return Ok(());
@@ -504,12 +499,12 @@ impl<'a> Connection<'a> {
                     if tries == 1 && claimed.elapsed() + LEASE_MARGIN < LEASE {
                         let held = claimed.elapsed();
                         let what = format!("the lease of {} was lost after {held:?}: {answer}", text(grant.id));
-                        self.ledger.wrong.push(what);
+                        self.ledger().wrong.push(what);
                     }
                     return Ok(());
                 }
                 ResponseKind::Other(answer) => {
-                    self.ledger.wrong.push(format!("the result of {} returned {answer}", text(grant.id)));
+                    self.ledger().wrong.push(format!("the result of {} returned {answer}", text(grant.id)));
                     return Ok(());
                 }
             }
@@ -536,7 +531,7 @@ impl<'a> Connection<'a> {
             })
             .collect();
         for (grant, _) in &grants {
-            self.ledger.maybe_completed.entry(grant.id).or_default().push(grant.attempt);
+            self.ledger().task(grant.id, grant.number).reported.push(grant.attempt);
         }
         let told = self.send("/v1/codeq/tasks/batch/results", &json!({ "results": results }))?;
         // Without an answer, the ledger has the results that may have been accepted. The server grants the other tasks
@@ -544,11 +539,11 @@ impl<'a> Connection<'a> {
         let Some(answer) = self.done("a batch of results", told) else { return Ok(()) };
         let answers = answer["results"].as_array().cloned().unwrap_or_default();
         if answers.len() != grants.len() {
-            self.ledger.wrong.push(format!("a batch of {} results returned {answer}", grants.len()));
+            self.ledger().wrong.push(format!("a batch of {} results returned {answer}", grants.len()));
         }
         for ((grant, _), answer) in grants.iter().zip(answers) {
             if answer["error"].is_null() {
-                self.ledger.completed.entry(grant.id).or_default().push(grant.attempt);
+                self.ledger().task(grant.id, grant.number).completed.push(grant.attempt);
                 self.acknowledged(grant.number);
                 self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
             }

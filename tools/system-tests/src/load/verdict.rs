@@ -9,7 +9,8 @@ use harness::{Client, eventually};
 use serde_json::Value;
 
 use crate::cluster::{ask_until_served, is_unavailable};
-use crate::load::ledger::{Id, Ledger, StoredTask, text};
+use crate::ledger::attempts::StoredTask;
+use crate::ledger::{Id, Ledger, text};
 
 /// Time limit to process the remaining tasks, including the leases of dead workers and retries.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -22,11 +23,11 @@ const READERS: usize = 8;
 /// # Errors
 /// Fails if an acknowledged operation is missing or took effect twice, or if a server does not respond.
 pub(crate) fn judge(ledger: &Ledger, servers: &[SocketAddr], commands: u64) -> Result<()> {
-    let ids: Vec<Id> = ledger.tasks().into_keys().collect();
+    let ids: Vec<Id> = ledger.tasks.keys().copied().collect();
     let shown = read_back(servers, &ids)?;
-    println!("{}", ledger.summary());
-    let mut found = ledger.contradictions();
-    found.extend(ledger.contradictions_with(&shown, commands));
+    let (unknown, created) = (ledger.maybe_created.len(), ledger.unacknowledged());
+    println!("{ledger}; {unknown} creations with an unknown outcome, of which {created} took effect");
+    let found = ledger.violations(&shown, commands);
     for line in &found {
         println!("VIOLATION {line}");
     }

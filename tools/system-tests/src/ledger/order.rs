@@ -1,45 +1,46 @@
-//! Records creations and claims, and checks that each task is delivered once and in order.
+//! Checks that each task of one queue is delivered once and in order.
 //!
 //! The payload of a task has its *rank*, which stands for its priority and its due time. Ids sort by creation, so rank
 //! and id give the *place* of any task in the order, also of one that was never acknowledged.
 
 use std::fmt;
-use std::ops::Range;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::ledger::{Claim, Id, Ids, Ledger};
+
 /// The rank of the tasks that are created ready. Edited tasks have the ranks before it, and delayed ones those behind.
-pub(super) const READY: u64 = 2;
+pub(crate) const READY: u64 = 2;
 
 /// The number of ranks of delayed tasks.
-pub(super) const DUE_TIMES: u64 = 4;
+pub(crate) const DUE_TIMES: u64 = 4;
 
-pub(super) const ID_BYTES: usize = 36;
+pub(crate) const ID_BYTES: usize = 36;
 
 /// The tasks of a queue differ only in the rest of their ids, which has [`KEY_BITS`].
-pub(super) const ID_PREFIX_BYTES: usize = 24;
+pub(crate) const ID_PREFIX_BYTES: usize = 24;
 const KEY_BITS: u32 = 48;
 
 /// The rank of a task, followed by the end of its id.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place(u64);
+pub(crate) struct Place(pub(crate) Id);
 
 impl Place {
     /// `id` may be followed by other text.
-    pub(super) fn new(rank: u64, id: &str) -> Result<Place> {
-        let key = id.get(ID_PREFIX_BYTES..ID_BYTES).and_then(|key| u64::from_str_radix(key, 16).ok());
-        Ok(Place((rank << KEY_BITS) | key.with_context(|| format!("{id} is not the id of a task"))?))
+    pub(crate) fn new(rank: u64, id: &str) -> Result<Place> {
+        let key = id.get(ID_PREFIX_BYTES..ID_BYTES).and_then(|key| Id::from_str_radix(key, 16).ok());
+        Ok(Place((Id::from(rank) << KEY_BITS) | key.with_context(|| format!("{id} is not the id of a task"))?))
     }
 
-    pub(super) fn id(self, prefix: &str) -> String {
+    pub(crate) fn id(self, prefix: &str) -> String {
         format!("{prefix}{:012x}", self.key())
     }
 
     fn rank(self) -> u64 {
-        self.0 >> KEY_BITS
+        (self.0 >> KEY_BITS) as u64
     }
 
-    fn key(self) -> u64 {
+    fn key(self) -> Id {
         self.0 & ((1 << KEY_BITS) - 1)
     }
 }
@@ -50,139 +51,85 @@ impl fmt::Display for Place {
     }
 }
 
-/// A list of places, as runs of consecutive ones. No run is empty.
-#[derive(Clone, Default)]
-pub(super) struct Places(Vec<Range<u64>>);
-
-impl Places {
-    pub(super) fn push(&mut self, Place(place): Place) {
-        self.push_run(place..place + 1);
-    }
-
-    pub(super) fn count(&self) -> u64 {
-        self.0.iter().map(|run| run.end - run.start).sum()
-    }
-
-    fn push_run(&mut self, run: Range<u64>) {
-        match self.0.last_mut() {
-            Some(last) if last.end == run.start => last.end = run.end,
-            _ => self.0.push(run),
-        }
-    }
-}
-
-/// A claim that has returned tasks.
-#[derive(Clone)]
-pub(super) struct Claim {
-    /// The index of its entry.
-    pub(super) index: u64,
-    pub(super) places: Places,
-    /// Whether it was sent after a claim had found no task.
-    pub(super) follows_empty: bool,
-}
-
 impl Claim {
-    fn of(index: u64, places: impl IntoIterator<Item = u64>) -> Claim {
-        let mut claim = Claim { index, places: Places::default(), follows_empty: false };
-        places.into_iter().for_each(|place| claim.places.push(Place(place)));
+    fn of(index: u64, places: impl IntoIterator<Item = Id>) -> Claim {
+        let mut claim = Claim { index, places: Ids::default(), follows_empty: false };
+        places.into_iter().for_each(|place| claim.places.push(place));
         claim
     }
 }
 
-/// What the servers have answered.
-#[derive(Clone, Default)]
-pub(super) struct Ledger {
-    /// The acknowledged tasks, without the cancelled ones.
-    expected: Places,
-    claims: Vec<Claim>,
-    pub(super) created: u64,
-    pub(super) delivered: u64,
-    pub(super) cancelled: u64,
-    /// The most tasks that requests without a response can have created, and the most that they can have claimed.
-    pub(super) doubtful_tasks: u64,
-    pub(super) doubtful_grants: u64,
-}
-
 impl Ledger {
-    pub(super) fn on_created(&mut self, places: &Places, doubtful: u64) {
-        self.expected.0.extend_from_slice(&places.0);
-        self.created += places.count();
-        self.doubtful_tasks += doubtful;
-    }
-
-    pub(super) fn on_claim(&mut self, claim: Claim) {
-        self.delivered += claim.places.count();
+    pub(crate) fn on_claim(&mut self, claim: Claim) {
+        self.delivered.append(&claim.places);
         self.claims.push(claim);
     }
 
     /// Returns the numbers of expected tasks that are ready and delayed.
-    pub(super) fn waiting(&self) -> [u64; 2] {
+    pub(crate) fn waiting(&self) -> [u64; 2] {
         let mut counts = [0; 2];
-        for run in &self.expected.0 {
-            counts[usize::from(Place(run.start).rank() > READY)] += run.end - run.start;
+        for run in &self.expected.runs {
+            counts[usize::from(Place(run.start).rank() > READY)] += (run.end - run.start) as u64;
         }
         counts
     }
 
     /// Returns the expected tasks of a rank, in their order.
-    pub(super) fn of_rank(&self, rank: u64) -> impl Iterator<Item = Place> + use<> {
-        let mut runs = self.expected.0.clone();
-        runs.retain(|run| Place(run.start).rank() == rank);
-        runs.sort_by_key(|run| run.start);
-        runs.into_iter().flatten().map(Place)
+    pub(crate) fn of_rank(&self, rank: u64) -> impl Iterator<Item = Place> + use<> {
+        self.expected
+            .sorted()
+            .0
+            .runs
+            .into_iter()
+            .filter(move |run| Place(run.start).rank() == rank)
+            .flatten()
+            .map(Place)
     }
 
     /// Returns a task from the middle of a rank, and no longer expects it.
-    pub(super) fn take_middle(&mut self, rank: u64) -> Result<Place> {
-        let is_long = |run: &&mut Range<u64>| Place(run.start).rank() == rank && run.end - run.start > 1;
-        let mut runs: Vec<&mut Range<u64>> = self.expected.0.iter_mut().filter(is_long).collect();
-        let middle = runs.len() / 2;
-        let run = runs.get_mut(middle).with_context(|| format!("no task has rank {rank}"))?;
-        run.end -= 1;
-        Ok(Place(run.end))
+    pub(crate) fn take_middle(&mut self, rank: u64) -> Result<Place> {
+        let mut runs = self.expected.runs.clone();
+        runs.retain(|run| Place(run.start).rank() == rank && run.end - run.start > 2);
+        let run = runs.get(runs.len() / 2).with_context(|| format!("no task has rank {rank}"))?;
+        let middle = run.start.midpoint(run.end);
+        let at = self.expected.runs.iter().position(|other| other == run).expect("the run is a copy");
+        self.expected.runs.splice(at..=at, [run.start..middle, middle + 1..run.end]);
+        self.expected.count -= 1;
+        Ok(Place(middle))
     }
 
     /// Expects a task that [`Ledger::take_middle`] has returned, with a new rank.
-    pub(super) fn put_back(&mut self, place: Place, rank: u64) {
-        self.expected.push(Place((rank << KEY_BITS) | place.key()));
+    pub(crate) fn put_back(&mut self, place: Place, rank: u64) {
+        self.expected.push((Id::from(rank) << KEY_BITS) | place.key());
     }
 
     /// Checks that each expected task was delivered, and no task twice.
-    pub(super) fn check_once(&self) -> Result<()> {
-        let mut runs: Vec<&Range<u64>> = self.claims.iter().flat_map(|claim| &claim.places.0).collect();
-        runs.sort_by_key(|run| run.start);
-        let mut all = Places::default();
-        for run in runs {
-            let is_new = all.0.last().is_none_or(|last| last.end <= run.start);
-            ensure!(is_new, "{} was delivered twice", Place(run.start));
-            all.push_run(run.clone());
+    pub(crate) fn check_once(&self) -> Result<()> {
+        if let Some(repeated) = self.delivered.sorted().1 {
+            bail!("{} was delivered twice", Place(repeated));
         }
-        for run in &self.expected.0 {
-            let before = &all.0[..all.0.partition_point(|other| other.start <= run.start)];
-            let missing = before.last().map_or(run.start, |other| other.end.max(run.start));
-            ensure!(missing >= run.end, "{} was not delivered", Place(missing));
+        if let Some(missing) = self.expected.without(&self.delivered).next() {
+            bail!("{} was not delivered", Place(missing));
         }
-        let further = self.delivered - self.expected.count();
-        ensure!(further <= self.doubtful_tasks, "{further} delivered tasks were never acknowledged");
-        Ok(())
+        self.check_responses().and_then(|()| self.check_unacknowledged())
     }
 
     /// Checks that the first claims of the tasks have the order of their places. A task whose first claim had no
     /// response arrives late, so `first_claim` supplies the index of that claim. Returns the number of such tasks.
-    pub(super) fn check_order(mut self, mut first_claim: impl FnMut(Place) -> Result<Option<u64>>) -> Result<u64> {
+    pub(crate) fn check_order(mut self, mut first_claim: impl FnMut(Place) -> Result<Option<u64>>) -> Result<u64> {
         let mut lost = 0_u64;
         loop {
             // No response shows the order of the claims within an entry.
-            self.claims.sort_by_key(|claim| (claim.index, claim.places.0.first().map(|run| run.start)));
+            self.claims.sort_by_key(|claim| (claim.index, claim.places.runs.first().map(|run| run.start)));
             let (lost_before, mut restored, mut disorder) = (lost, Vec::<Claim>::new(), None::<String>);
             // The end of the highest run so far, and the index of its claim.
-            let (mut end, mut end_index) = (0_u64, 0_u64);
+            let (mut end, mut end_index) = (0, 0);
             for claim in &mut self.claims {
-                for run in std::mem::take(&mut claim.places.0) {
+                for run in std::mem::take(&mut claim.places).runs {
                     let was_withheld = claim.follows_empty && Place(run.start).rank() <= READY;
                     if run.start >= end && !was_withheld {
                         (end, end_index) = (run.end, claim.index);
-                        claim.places.0.push(run);
+                        claim.places.push_run(run);
                         continue;
                     }
                     for place in run.map(Place) {
@@ -199,7 +146,7 @@ impl Ledger {
                         // A late task can have put the claims of one entry into the wrong order.
                         ensure!(index == end_index, "{text}");
                         disorder.get_or_insert(text);
-                        claim.places.push(place);
+                        claim.places.push(place.0);
                     }
                 }
             }
@@ -218,9 +165,9 @@ mod tests {
     use super::*;
 
     /// Checks claims of the tasks 1 to 4. `lost` has the claims without a response.
-    fn verdict(claims: &[(u64, &[u64])], lost: &[(u64, &[u64])]) -> Option<u64> {
+    fn verdict(claims: &[(u64, &[Id])], lost: &[(u64, &[Id])]) -> Option<u64> {
         let mut ledger = Ledger { doubtful_grants: 2, ..Ledger::default() };
-        ledger.on_created(&Claim::of(0, 1..=4).places, 0);
+        ledger.expected.push_run(1..5);
         for (index, places) in claims {
             ledger.on_claim(Claim { follows_empty: *index > 100, ..Claim::of(*index, places.iter().copied()) });
         }
