@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -41,11 +41,6 @@ impl Disk {
 
     fn attach(&self) -> Result<()> {
         printed(Command::new("mount").args(["-o", "loop"]).arg(&self.image).arg(&self.mounted_at)).map(drop)
-    }
-
-    /// The mount point.
-    pub(crate) fn folder(&self) -> &Path {
-        &self.mounted_at
     }
 
     /// Returns the space that files take.

@@ -20,6 +20,7 @@ mod features;
 pub mod full;
 mod ledger;
 pub mod load;
+mod nodes;
 pub mod soak;
 pub mod upgrade;
 pub mod variables;

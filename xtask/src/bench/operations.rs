@@ -42,9 +42,9 @@ pub(super) fn operations(bench: &Bench) -> Result<String> {
 }
 
 fn idle_percent(bench: &Bench) -> Result<f64> {
-    let (mut cluster, watched) = (three::start(&bench.codeq)?, bench.duration(Duration::from_secs(120)));
+    let (cluster, watched) = (three::start(&bench.codeq)?, bench.duration(Duration::from_secs(120)));
     // The first period contains the work of the start.
-    let mut seconds = || -> Result<Vec<f64>> {
+    let seconds = || -> Result<Vec<f64>> {
         std::thread::sleep(watched);
         (0..NODES).map(|place| harness::processor_seconds(cluster.process(place)?)).collect()
     };

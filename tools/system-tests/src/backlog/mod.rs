@@ -1,26 +1,26 @@
 //! Fills nodes that have little memory with a backlog, measures their memory and their start, and drains them while
 //! leaders are killed. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `nodes`, `queue` (the clients), `requests`, `middle`. The soak, an
-//! upgrade scenario and the benchmarks use the same clients.
+//! Reading order: `queue` (the clients), `requests`, `middle`. The soak, an upgrade scenario and the benchmarks use the
+//! same clients.
 
 mod middle;
-mod nodes;
 mod queue;
 mod requests;
 
 use std::num::NonZeroU64;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use harness::{PATIENCE, is_timed};
 
-pub use crate::backlog::nodes::{Nodes, Start, paged_tasks, wait_until_paged};
 pub use crate::backlog::queue::{Queue, Shape};
 use crate::backlog::requests::{DELAY, DiskFull};
-use crate::cluster::{Cluster, NODES};
+pub use crate::backlog::requests::{paged_tasks, wait_until_paged};
+use crate::cluster::{Ailments, Cluster, NAMES, NODES};
+pub use crate::nodes::{Nodes, Start};
 
 const NAME: &str = "backlog";
 
@@ -74,7 +74,8 @@ pub fn test(codeq: &Path, options: &BacklogOptions) -> Result<()> {
 
 fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     let mut nodes = Nodes::new(codeq, NAME, if options.fill_only { 1 } else { options.nodes }, MEMORY_BYTES)?;
-    nodes.watches_disk = options.fill_only;
+    nodes.cluster = nodes.cluster.with_ailments()?;
+    nodes.cluster.has_disk_thresholds = options.fill_only;
     // A snapshot reports no progress, so the patience grows with its size.
     nodes.patience = PATIENCE * u32::try_from(1 + options.tasks / 1_000_000)?;
     nodes.start()?;
@@ -89,28 +90,55 @@ fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     if options.fill_only {
         return Ok(());
     }
-    nodes.watch("list, read, edit and cancel", &queue, || middle::check(&queue))?;
+    nodes.watch("list, read, edit and cancel", &queue.servers, || middle::check(&queue))?;
     if !options.no_backup {
-        nodes.back_up(&queue)?;
+        // The command also verifies the backup.
+        let file = nodes.cluster.folder().within("backup.tar").display().to_string();
+        print!("{}", nodes.watch("backup", &queue.servers, || nodes.run(["snapshot", "save", &file]))?.0);
+        std::fs::remove_file(file)?;
     }
     if !options.no_replace && options.nodes == NODES {
-        nodes.replace_follower()?;
+        let (begun, peak) = (Instant::now(), nodes.replace(Cluster::others(nodes.leader()?)[0])?);
+        println!("replacement: took {:.1?}; peak memory {peak:.0} MiB", begun.elapsed());
         queue.check_counts()?;
     }
-    nodes.restart_later(DELAY + Duration::from_secs(3_600))?;
+    // The wall clocks show the end of a long outage, and the drain begins while the delayed tasks become ready.
+    nodes.kill_all()?;
+    let later = Ailments { clock_seconds: DELAY.as_secs().cast_signed() + 3_600, ..Ailments::default() };
+    (0..options.nodes).try_for_each(|place| nodes.cluster.afflict(place, later))?;
+    nodes.spawn_all()?;
     for _ in 0..options.kills {
-        nodes.take_and_kill_leader(&queue, options.tasks / (options.kills + 1))?;
+        take_and_kill_leader(&mut nodes, &queue, options.tasks / (options.kills + 1))?;
     }
-    let (lost, _) = nodes.watch("drain", &queue, || queue.drain())?;
+    let (lost, _) = nodes.watch("drain", &queue.servers, || queue.drain())?;
     println!("each task was delivered once and in order; {lost} returned after a claim without a response");
     let is_bounded = is_timed() && options.tasks >= TASKS;
     ensure!(grown.is_empty() || !is_bounded, "these ratios exceed {RATIO_MAX}: {}", grown.join("; "));
     Ok(())
 }
 
+/// Completes `count` tasks. After half of them, kills the leader and starts it again.
+fn take_and_kill_leader(nodes: &mut Nodes, queue: &Queue, count: u64) -> Result<()> {
+    let kill_at = queue.delivered() + count / 2;
+    std::thread::scope(|scope| {
+        let workers = scope.spawn(|| queue.servers.abort_on(queue.take(count, None).map(drop)));
+        let (leader, _) = nodes.watch("drain", &queue.servers, || {
+            while queue.delivered() < kill_at && !workers.is_finished() {
+                std::thread::sleep(Duration::from_millis(50));
+            }
+            ensure!(queue.delivered() >= kill_at, "claims find no task");
+            nodes.leader()
+        })?;
+        println!("killing the leader {}", NAMES[leader]);
+        queue.servers.abort_on(nodes.crash(leader));
+        nodes.watch("drain", &queue.servers, || workers.join().map_err(|_| anyhow!("a worker panicked")))
+    })?;
+    nodes.wait_until_whole().map(drop)
+}
+
 /// Fills the queue up to `tasks`, restarts the nodes, and returns the [`FIGURES`].
 fn grow(nodes: &mut Nodes, queue: &Queue, tasks: u64, options: &BacklogOptions) -> Result<[f64; 3]> {
-    let ((), peak_mib) = nodes.watch("fill", queue, || match queue.fill(tasks - queue.created(), None) {
+    let ((), peak_mib) = nodes.watch("fill", &queue.servers, || match queue.fill(tasks - queue.created(), None) {
         Err(error) if options.fill_only && error.is::<DiskFull>() => {
             println!("{error}");
             Ok(())

@@ -1,6 +1,5 @@
 //! The producers and the workers of one long queue.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::sync::OnceLock;
@@ -235,7 +234,7 @@ impl Queue {
             ledger.refusal = Some(refusal);
             Ok(ControlFlow::Continue(format!("{count} tasks are refused")))
         });
-        created.with_context(|| format!("the fill has ended: {self}"))
+        created.with_context(|| format!("the fill has ended: {}", self.servers.ledger()))
     }
 
     /// Returns a task as JSON. Its payload begins with its rank.
@@ -245,11 +244,5 @@ impl Queue {
         let run_at = if rank > READY { format!(r#","runAt":"{}""#, due.format(&Rfc3339)?) } else { String::new() };
         let filling = "x".repeat(self.shape.payload_bytes - 3);
         Ok(format!(r#"{{"command":"{queue}","payload":"{rank}{filling}"{labels}{run_at}}}"#))
-    }
-}
-
-impl fmt::Display for Queue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.servers.ledger().fmt(f)
     }
 }

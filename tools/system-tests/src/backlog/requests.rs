@@ -4,11 +4,12 @@
 //! responses at their braces, and parses only those with a problem.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::Answer;
+use harness::{Answer, PATIENCE, eventually};
 use serde_json::Value;
 
 use crate::connections::{Connection, is_item_unavailable, strings, while_progressing};
@@ -139,6 +140,30 @@ pub(super) fn first_claim(connection: &mut Connection<'_>, path: &str) -> Result
     let first = entries.find(|entry| entry["type"] == "claimed" || entry["type"] == "truncated");
     let first = first.with_context(|| format!("the history of {path} has no claim: {history}"))?;
     (first["type"] == "claimed").then(|| index_in(first["position"].as_str())).transpose()
+}
+
+/// Returns the number of tasks that a node has only on disk.
+///
+/// # Errors
+/// Fails if the node does not report it.
+pub fn paged_tasks(node: SocketAddr) -> Result<u64> {
+    let metrics = harness::ask(node, "GET", "/metrics", None, "")?.text();
+    let value = metrics.lines().find_map(|line| line.strip_prefix("codeq_tasks_paged "));
+    Ok(value.context("the metrics lack codeq_tasks_paged")?.parse::<f64>()? as u64)
+}
+
+/// Waits until each node has at least `count` tasks only on disk.
+///
+/// # Errors
+/// Fails after [`PATIENCE`].
+pub fn wait_until_paged(nodes: &[SocketAddr], count: u64) -> Result<()> {
+    nodes.iter().try_for_each(|node| {
+        eventually(PATIENCE, || {
+            let paged = paged_tasks(*node)?;
+            ensure!(paged >= count, "the node at {node} has {paged} tasks only on disk; expected at least {count}");
+            Ok(())
+        })
+    })
 }
 
 /// Sends a POST request, and also repeats it after 429.

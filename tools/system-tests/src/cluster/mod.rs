@@ -19,6 +19,7 @@ use crate::cluster::ailments::Preload;
 use crate::cluster::links::Links;
 pub(crate) use crate::cluster::names::NAMES;
 pub use crate::cluster::names::NODES;
+use crate::disks::Disk;
 
 /// Entries that a member may lack and still count as caught up.
 const LAG_MAX: u64 = 500;
@@ -41,16 +42,17 @@ const STEADY_ELECTION_TIMEOUT: &str = "10s";
 
 /// Three nodes of one cluster.
 pub struct Cluster {
-    codeq: PathBuf,
-    /// Declared before the folder, so that the nodes end before it is deleted.
+    /// Declared first, so that the nodes end before their disks are unmounted and the folder is deleted.
     nodes: Vec<Node>,
+    /// Empty without [`Cluster::mount_disks`].
+    pub(crate) disks: Vec<Disk>,
     folder: Folder,
     logs: PathBuf,
     ports: Ports,
     /// Whether the nodes start with a list of all members. If not, `codeq join` connects them.
     is_listed: bool,
     /// Whether the nodes watch their free disk space, as they do by default.
-    has_disk_thresholds: bool,
+    pub(crate) has_disk_thresholds: bool,
     /// Whether the nodes start with [`STEADY_ELECTION_TIMEOUT`].
     is_steady: bool,
     options: Vec<String>,
@@ -76,6 +78,7 @@ impl Ports {
 }
 
 struct Node {
+    codeq: PathBuf,
     http: SocketAddr,
     /// Address on which the node listens for peers.
     raft: SocketAddr,
@@ -122,6 +125,7 @@ impl Cluster {
         let mut reserved = Ports::default();
         let ports = reserved.reserve(NODES * 3)?;
         let nodes = (0..NODES).map(|place| Node {
+            codeq: codeq.to_owned(),
             http: ports[place],
             raft: ports[NODES + place],
             reach: ports[NODES * if proxied { 2 } else { 1 } + place],
@@ -136,7 +140,7 @@ impl Cluster {
         };
         let options = OPTIONS.iter().map(|option| (*option).to_owned()).collect();
         Ok(Cluster {
-            codeq: codeq.to_owned(),
+            disks: Vec::new(),
             folder,
             logs,
             nodes,
@@ -212,9 +216,9 @@ impl Cluster {
         self.ports.reserve(count)
     }
 
-    /// Keeps the default thresholds of free disk space, for nodes with disks of their own.
-    pub(crate) fn with_disk_thresholds(mut self) -> Cluster {
-        self.has_disk_thresholds = true;
+    /// Keeps only the first node, as a server without peers.
+    pub(crate) fn single(mut self) -> Cluster {
+        self.nodes.truncate(1);
         self
     }
 
@@ -229,9 +233,12 @@ impl Cluster {
         self.options.extend([flag.to_owned(), value.to_owned()]);
     }
 
-    /// Sets the data directory of a node.
-    pub(crate) fn keeps_data_in(&mut self, place: usize, data: PathBuf) {
-        self.nodes[place].data = data;
+    /// Gives each node a disk of its own. Requires root.
+    pub(crate) fn mount_disks(&mut self, bytes: u64) -> Result<()> {
+        let mount = |node: &Node| Disk::mount(node.data.clone(), bytes);
+        self.disks = self.nodes.iter().map(mount).collect::<Result<_>>()?;
+        self.nodes.iter_mut().for_each(|node| node.data.push("data"));
+        Ok(())
     }
 
     /// Returns the address on which a node listens for peers, and the address that it announces to them.
@@ -277,22 +284,17 @@ impl Cluster {
     /// # Errors
     /// Fails if the binary cannot be started.
     pub fn spawn(&mut self, place: usize) -> Result<()> {
-        let mut command = Command::new(&self.codeq);
-        self.arguments(&mut command, place);
-        self.preload(&mut command, place);
-        self.spawn_as(place, command)
+        self.spawn_as(place, Command::new(self.program(place)), &[])
     }
 
-    /// Gives the process of `command` the ailments of a node.
-    pub(crate) fn preload(&self, command: &mut Command, place: usize) {
-        self.preload.iter().for_each(|preload| preload.add_to(command, place));
-    }
-
-    /// Starts a node with a custom command that ends with [`Cluster::arguments`].
+    /// Starts a node with a `command` that ends with its program, and with additional `options`.
     ///
     /// # Errors
     /// Fails if the command cannot be started.
-    pub(crate) fn spawn_as(&mut self, place: usize, command: Command) -> Result<()> {
+    pub(crate) fn spawn_as(&mut self, place: usize, mut command: Command, options: &[&str]) -> Result<()> {
+        self.arguments(&mut command, place);
+        command.args(options);
+        self.preload.iter().for_each(|preload| preload.add_to(&mut command, place));
         let log = self.log(place);
         let node = &mut self.nodes[place];
         node.server = Some(Server::at(Process::start(command, Some(&log))?, node.http));
@@ -300,31 +302,40 @@ impl Cluster {
         Ok(())
     }
 
-    /// The `codeq` binary.
-    pub(crate) fn program(&self) -> &Path {
-        &self.codeq
+    /// The `codeq` binary of a node.
+    pub(crate) fn program(&self, place: usize) -> &Path {
+        &self.nodes[place].codeq
+    }
+
+    /// Sets the binary of a node, for its next start and for the commands that are sent to it.
+    pub(crate) fn install(&mut self, place: usize, codeq: &Path) {
+        self.nodes[place].codeq = codeq.to_owned();
     }
 
     /// Appends the arguments of a node to `command`.
-    pub(crate) fn arguments(&self, command: &mut Command, place: usize) {
+    fn arguments(&self, command: &mut Command, place: usize) {
         let node = &self.nodes[place];
-        let list: Vec<String> =
-            NAMES.iter().zip(&self.nodes).map(|(name, node)| format!("{name}={}", node.reach)).collect();
-        command.args(["serve", "--node-id", NAMES[place]]);
-        match self.is_listed {
-            true => command.args(["--initial-cluster", &list.join(",")]),
-            false => command.args(["--bootstrap-expect", &NODES.to_string()]),
-        };
-        command.args(["--http-addr", &node.http.to_string(), "--public-url", &format!("http://{}", node.http)]);
-        command.args(["--raft-addr", &node.raft.to_string(), "--raft-advertise", &node.reach.to_string()]);
+        command.args(["serve", "--http-addr", &node.http.to_string()]);
         if !self.has_disk_thresholds {
             // The free space of this machine's disk must not affect the test.
             command.args(["--disk-low", "0", "--disk-critical", "0"]);
         }
+        command.arg("--data-dir").arg(&node.data).args(&self.options);
+        if self.nodes.len() == 1 {
+            return;
+        }
+        let list: Vec<String> =
+            NAMES.iter().zip(&self.nodes).map(|(name, node)| format!("{name}={}", node.reach)).collect();
+        command.args(["--node-id", NAMES[place]]);
+        match self.is_listed {
+            true => command.args(["--initial-cluster", &list.join(",")]),
+            false => command.args(["--bootstrap-expect", &NODES.to_string()]),
+        };
+        command.args(["--public-url", &format!("http://{}", node.http)]);
+        command.args(["--raft-addr", &node.raft.to_string(), "--raft-advertise", &node.reach.to_string()]);
         if self.is_steady {
             command.args(["--election-timeout", STEADY_ELECTION_TIMEOUT]);
         }
-        command.arg("--data-dir").arg(&node.data).args(&self.options);
     }
 
     fn server(&mut self, place: usize) -> Result<&mut Server> {
@@ -354,6 +365,12 @@ impl Cluster {
     /// Fails if the node is not running.
     pub fn terminate(&mut self, place: usize) -> Result<()> {
         self.server(place)?.process.signal(Signal::SIGTERM)
+    }
+
+    /// Sends SIGTERM to a node, and waits until it has exited with status 0.
+    pub(crate) fn stop(&mut self, place: usize) -> Result<()> {
+        self.terminate(place)?;
+        self.wait_until_stopped(place)
     }
 
     /// Waits until a node has exited after SIGTERM.
@@ -407,16 +424,8 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node is not running.
-    pub fn process(&mut self, place: usize) -> Result<u32> {
-        Ok(self.server(place)?.process.id())
-    }
-
-    /// Returns the resident memory of a node.
-    ///
-    /// # Errors
-    /// Fails if the node is not running.
-    pub(crate) fn resident_bytes(&mut self, place: usize) -> Result<u64> {
-        self.server(place)?.process.resident_bytes()
+    pub fn process(&self, place: usize) -> Result<u32> {
+        Ok(self.nodes[place].server.as_ref().with_context(|| format!("{} is not running", NAMES[place]))?.process.id())
     }
 
     /// The HTTP addresses of the nodes.
@@ -544,8 +553,14 @@ impl Cluster {
     /// # Errors
     /// Fails if the command fails.
     pub fn command(&self, place: usize, arguments: &[&str]) -> Result<String> {
-        let endpoint = self.nodes[place].http.to_string();
-        printed(Command::new(&self.codeq).args(arguments).args(["--endpoints", &endpoint]).env_clear())
+        printed(&mut self.client(place, arguments)).with_context(|| format!("at {}", NAMES[place]))
+    }
+
+    /// Returns a command as on the machine of a node: with its program, and with the node as the endpoint.
+    pub(crate) fn client(&self, place: usize, arguments: &[&str]) -> Command {
+        let mut command = Command::new(self.program(place));
+        command.args(arguments).env_clear().env("CODEQ_ENDPOINTS", self.addr(place).to_string());
+        command
     }
 
     /// Sends a GET request to a node on a new connection.

@@ -93,8 +93,7 @@ fn all_changed(cluster: &mut Cluster) -> Result<()> {
 
 /// Stops a node and starts it with other peer addresses.
 fn restart_at(cluster: &mut Cluster, place: usize, listens: SocketAddr, announces: SocketAddr) -> Result<()> {
-    cluster.terminate(place)?;
-    cluster.wait_until_stopped(place)?;
+    cluster.stop(place)?;
     cluster.set_peer_addrs(place, listens, announces);
     cluster.spawn(place)
 }

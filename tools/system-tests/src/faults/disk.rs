@@ -11,7 +11,6 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
-use crate::disks::Disk;
 use crate::faults::figures::Watch;
 use crate::faults::run::{Run, calm};
 
@@ -24,12 +23,12 @@ const STORAGE_FAILED: i32 = 9;
 /// Fills the leader's disk, then frees the space and restarts the leader.
 pub(super) fn disk_full(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "disk-full", false)?;
-    let disks =
-        mounted(&mut cluster, DISK_BYTES).inspect_err(|why| println!("limiting the file size instead: {why:#}"));
-    let disks = disks.ok();
+    if let Err(why) = cluster.mount_disks(DISK_BYTES) {
+        println!("limiting the file size instead: {why:#}");
+    }
     let mut rng = run.rng();
     for place in 0..NODES {
-        spawn(&mut cluster, place, disks.is_some())?;
+        spawn(&mut cluster, place)?;
     }
     run.under_load(&mut cluster, |cluster, shared| {
         for round in 1..=run.rounds(1, 5) {
@@ -38,8 +37,8 @@ pub(super) fn disk_full(run: &Run) -> Result<()> {
             let leader = cluster.leader()?;
             let mut watch = Watch::begin(shared);
             let full = Instant::now();
-            match &disks {
-                Some(disks) => disks[leader].fill(0)?,
+            match cluster.disks.get(leader) {
+                Some(disk) => disk.fill(0)?,
                 None => forbid_growth(cluster.process(leader)?)?,
             }
             let (status, printed) = cluster.wait_until_ended(leader)?;
@@ -58,38 +57,28 @@ pub(super) fn disk_full(run: &Run) -> Result<()> {
                 outage.as_millis(),
                 lines[0]
             );
-            if let Some(disks) = &disks {
-                disks[leader].make_room()?;
+            if let Some(disk) = cluster.disks.get(leader) {
+                disk.make_room()?;
             }
-            spawn(cluster, leader, disks.is_some())?;
+            spawn(cluster, leader)?;
             cluster.wait_until_ready(leader)?;
         }
         Ok(())
     })
 }
 
-/// Gives each node a disk of its own.
-pub(super) fn mounted(cluster: &mut Cluster, bytes: u64) -> Result<Vec<Disk>> {
-    let folder = |place: usize| cluster.folder().within(&format!("{}-disk", NAMES[place]));
-    let disks = (0..NODES).map(|place| Disk::mount(folder(place), bytes)).collect::<Result<Vec<_>>>()?;
-    for (place, disk) in disks.iter().enumerate() {
-        cluster.keeps_data_in(place, disk.folder().join("data"));
-    }
-    Ok(disks)
-}
-
 /// Freezes the leader's disk. Another node must take over, and the old leader must report that it is not alive until
 /// the disk responds.
 pub(super) fn disk_frozen(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "disk-frozen", false)?;
-    let disks = mounted(&mut cluster, DISK_BYTES)?;
+    cluster.mount_disks(DISK_BYTES)?;
     run.under_load(&mut cluster, |cluster, shared| {
         for round in 1..=run.rounds(1, 10) {
             cluster.wait_until_whole()?;
             let leader = cluster.leader()?;
             let mut watch = Watch::begin(shared);
             let frozen = Instant::now();
-            let disk = disks[leader].freeze()?;
+            let disk = cluster.disks[leader].freeze()?;
             let next = cluster.leader_of(&Cluster::others(leader))?;
             let outage = watch.first_after(frozen)?;
             wait_until("the node with the frozen disk to fail its liveness check", || {
@@ -114,14 +103,13 @@ fn says_why(line: &str, data: &Path) -> bool {
 
 /// Starts a node. Without a disk of its own, the node ignores SIGXFSZ, so that a write beyond the limit fails instead
 /// of killing the process.
-fn spawn(cluster: &mut Cluster, place: usize, mounted: bool) -> Result<()> {
-    if mounted {
+fn spawn(cluster: &mut Cluster, place: usize) -> Result<()> {
+    if !cluster.disks.is_empty() {
         return cluster.spawn(place);
     }
     let mut command = Command::new("sh");
-    command.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]).arg(cluster.program());
-    cluster.arguments(&mut command, place);
-    cluster.spawn_as(place, command)
+    command.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]).arg(cluster.program(place));
+    cluster.spawn_as(place, command, &[])
 }
 
 /// Prevents the files of a process from growing.

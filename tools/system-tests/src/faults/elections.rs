@@ -120,8 +120,7 @@ pub(super) fn rolling(run: &Run) -> Result<()> {
 /// Stops a node. Returns the longest gap between acknowledged writes during the stop.
 fn stop(cluster: &mut Cluster, place: usize, watch: &mut Watch<'_>) -> Result<Duration> {
     let stopped = Instant::now();
-    cluster.terminate(place)?;
-    cluster.wait_until_stopped(place)?;
+    cluster.stop(place)?;
     std::thread::sleep(AFTER_STOP);
     Ok(watch.longest_gap(stopped, Instant::now()))
 }

@@ -33,12 +33,12 @@ struct Activity {
 pub(super) fn idle(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "idle", false)?.with_defaults().steady();
     cluster.start_all()?;
-    wait_until_idle(&mut cluster)?;
+    wait_until_idle(&cluster)?;
     let watched = WATCHED[usize::from(!run.quick)];
-    let before = (0..NODES).map(|place| done(&mut cluster, place)).collect::<Result<Vec<_>>>()?;
+    let before = (0..NODES).map(|place| done(&cluster, place)).collect::<Result<Vec<_>>>()?;
     std::thread::sleep(watched);
     for (place, before) in before.iter().enumerate() {
-        let after = done(&mut cluster, place)?;
+        let after = done(&cluster, place)?;
         let name = NAMES[place];
         ensure!(
             after.end == before.end,
@@ -62,7 +62,7 @@ pub(super) fn idle(run: &Run) -> Result<()> {
 }
 
 /// Waits until the entries of the start have ended. A timed run allows one period of [`SETTLED`] for them.
-fn wait_until_idle(cluster: &mut Cluster) -> Result<()> {
+fn wait_until_idle(cluster: &Cluster) -> Result<()> {
     let mut last = (Vec::new(), Instant::now());
     wait_until("the nodes to become idle", || {
         let ends = (0..NODES).map(|place| Ok(done(cluster, place)?.end)).collect::<Result<Vec<_>>>()?;
@@ -73,7 +73,7 @@ fn wait_until_idle(cluster: &mut Cluster) -> Result<()> {
     })
 }
 
-fn done(cluster: &mut Cluster, place: usize) -> Result<Activity> {
+fn done(cluster: &Cluster, place: usize) -> Result<Activity> {
     let seconds = harness::processor_seconds(cluster.process(place)?)?;
     let status = cluster.get(place, "/cluster/status")?.json()?;
     ensure!(status["lastIndex"].is_u64(), "{status}");

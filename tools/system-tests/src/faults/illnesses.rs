@@ -191,8 +191,7 @@ impl Illness {
         if place == ill && self.course == Course::Withdraws {
             cluster.kill(place)?;
         } else {
-            cluster.terminate(place)?;
-            cluster.wait_until_stopped(place)?;
+            cluster.stop(place)?;
         }
         Ok(place)
     }

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, NODES};
 use crate::disks::{CUTS_POWER, Disk};
-use crate::faults::disk::mounted;
 use crate::faults::figures::{Figures, Watch};
 use crate::faults::run::{Run, calm};
 
@@ -34,7 +33,7 @@ pub(super) fn power_loss(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "power-loss", false)?;
     cluster.option("--shards", "4");
     cluster.option("--spread-queues", "true");
-    let disks = mounted(&mut cluster, DISK_BYTES)?;
+    cluster.mount_disks(DISK_BYTES)?;
     let mut rng = run.rng();
     let mut recoveries = Figures::default();
     run.under_load(&mut cluster, |cluster, shared| {
@@ -42,7 +41,7 @@ pub(super) fn power_loss(run: &Run) -> Result<()> {
             calm(&mut rng);
             // The latest acknowledged writes are the ones at risk, so the cut follows one closely.
             Watch::begin(shared).first_after(Instant::now())?;
-            cut(cluster, &[0, 1, 2], &disks)?;
+            cut(cluster, &[0, 1, 2])?;
             let begun = Instant::now();
             cluster.start_all().with_context(|| format!("round {round}"))?;
             recoveries.add(begun.elapsed());
@@ -56,7 +55,7 @@ pub(super) fn power_loss(run: &Run) -> Result<()> {
 /// Shows that the scenario can fail on this machine: nodes that acknowledge before they sync must lose tasks.
 fn check_that_cuts_lose_unsynced_tasks(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "power-loss", false)?.with_defaults();
-    let disks = mounted(&mut cluster, DISK_BYTES)?;
+    cluster.mount_disks(DISK_BYTES)?;
     // The cluster forms with syncs, so that the cut cannot take its members.
     cluster.start_all()?;
     (0..NODES).try_for_each(|place| cluster.kill(place))?;
@@ -70,7 +69,7 @@ fn check_that_cuts_lose_unsynced_tasks(run: &Run) -> Result<()> {
     let begun = Instant::now();
     while begun.elapsed() < PATIENCE {
         let leader = cluster.leader_of(&UNSYNCED_NODES)?;
-        let ids = cut_while_creating(&mut cluster, leader, &disks)?;
+        let ids = cut_while_creating(&mut cluster, leader)?;
         start(&mut cluster)?;
         let mut lost = 0;
         for id in &ids {
@@ -87,7 +86,7 @@ fn check_that_cuts_lose_unsynced_tasks(run: &Run) -> Result<()> {
 
 /// Cuts the power while clients create tasks, and returns the ids of the acknowledged ones. The nodes sync every 50 ms,
 /// so on a slow machine a cut after the last creation would come too late.
-fn cut_while_creating(cluster: &mut Cluster, leader: usize, disks: &[Disk]) -> Result<Vec<String>> {
+fn cut_while_creating(cluster: &mut Cluster, leader: usize) -> Result<Vec<String>> {
     let addr = cluster.addr(leader);
     let (sender, acknowledged) = channel();
     for _ in 0..UNSYNCED_CONNECTIONS {
@@ -106,16 +105,16 @@ fn cut_while_creating(cluster: &mut Cluster, leader: usize, disks: &[Disk]) -> R
     drop(sender);
     let next = |_| acknowledged.recv_timeout(PATIENCE).context("the cluster acknowledges no task");
     let mut ids = (0..UNSYNCED_TASKS).map(next).collect::<Result<Vec<String>>>()?;
-    cut(cluster, &UNSYNCED_NODES, disks)?;
+    cut(cluster, &UNSYNCED_NODES)?;
     ids.extend(acknowledged);
     Ok(ids)
 }
 
 /// Ends the running nodes and drops what their disks have not stored. The disks are usable again afterwards.
-fn cut(cluster: &mut Cluster, running: &[usize], disks: &[Disk]) -> Result<()> {
+fn cut(cluster: &mut Cluster, running: &[usize]) -> Result<()> {
     // A kill waits for the end of its process, and the other nodes would use this time to sync.
     running.iter().try_for_each(|place| cluster.pause(*place))?;
     running.iter().try_for_each(|place| cluster.kill(*place))?;
-    disks.iter().try_for_each(Disk::cut_power)?;
-    disks.iter().try_for_each(Disk::restore_power)
+    cluster.disks.iter().try_for_each(Disk::cut_power)?;
+    cluster.disks.iter().try_for_each(Disk::restore_power)
 }

@@ -8,10 +8,12 @@ use anyhow::{Context, Result, ensure};
 
 use crate::connections::{Servers, while_progressing};
 use crate::full::kinds::{Kind, QUEUE};
-use crate::full::nodes::{Figures, Nodes};
 use crate::full::producers::{Producers, REFUSED_FOR};
 use crate::full::workers;
 use crate::ledger::id;
+use crate::nodes::Nodes;
+
+const MEMORY_BYTES: u64 = 256 << 20;
 
 /// The command that deletes large tasks if no refusal names one.
 const CLEANUP: &str = "codeq task cleanup --older-than 0s";
@@ -30,61 +32,43 @@ impl Case {
 
     /// Runs the case and prints its figures. After a failure, also prints the ends of the logs.
     pub(super) fn run(&self, codeq: &Path) -> Result<()> {
-        let mut nodes = Nodes::new(codeq, &self.name(), self.node_count, self.disk_mib << 20)?;
-        let producers = Producers::new(nodes.servers.clone(), self.kind, self.disk_mib);
-        let mut run = Run { case: self, producers, figures: Figures::default(), notes: Vec::new() };
-        let outcome = run.play(&mut nodes);
-        let verdict = if outcome.is_ok() { "ok" } else { "failed" };
-        let accepted = run.producers.task_count();
-        println!("{} {verdict}: {accepted} tasks; {}; {}", self.name(), run.figures, run.notes.join("; "));
-        if outcome.is_err() {
-            nodes.print_logs();
-        }
-        outcome
+        let name = format!("full-{}", self.name());
+        println!("-- {name}");
+        let mut nodes = Nodes::new(codeq, &name, self.node_count, MEMORY_BYTES)?.on_disks(self.disk_mib << 20)?;
+        nodes.options.extend((self.node_count > 1).then_some("--election-timeout=3s"));
+        self.play(&mut nodes).inspect_err(|_| nodes.print_logs())
     }
-}
 
-/// A case in progress.
-struct Run<'a> {
-    case: &'a Case,
-    producers: Producers,
-    figures: Figures,
-    /// What the phases have found, for the printed line.
-    notes: Vec<String>,
-}
-
-impl Run<'_> {
-    fn play(&mut self, nodes: &mut Nodes) -> Result<()> {
-        let (case, kind, producers) = (self.case, self.case.kind, &self.producers);
-        let (figures, notes) = (&mut self.figures, &mut self.notes);
-        nodes.spawn()?;
-        let first = nodes.phase("start", figures, || {
-            nodes.wait_until_ready()?;
-            if kind == Kind::Retention {
-                nodes.run(&format!("codeq queue policy set {QUEUE} --retention 5s"))?;
-            }
-            producers.create_keyed(&mut nodes.servers.connection(0))
-        })?;
-        nodes.servers.ledger().expected.push(id(&first)?);
+    fn play(&self, nodes: &mut Nodes) -> Result<()> {
+        let producers = &Producers::new(Servers::new(nodes.addrs(), QUEUE), self.kind, self.disk_mib);
+        let (kind, servers) = (self.kind, &producers.servers);
+        nodes.start()?;
+        if kind == Kind::Retention {
+            nodes.run(["queue", "policy", "set", QUEUE, "--retention", "5s"])?;
+        }
+        let first = producers.create_keyed(&mut servers.connection(0))?;
+        servers.ledger().expected.push(id(&first)?);
 
         producers.begin_waves();
-        let refusal = nodes.phase("fill", figures, || producers.fill())?;
-        let accepted = producers.task_count();
-        notes.push(format!("full at {accepted} tasks: \"{refusal}\""));
-        ensure!(accepted > kind.create_count(), "the empty servers refuse the first request");
+        let (refusal, _) = nodes.watch("fill", servers, || producers.fill())?;
+        println!("full at {} tasks: {refusal}", producers.task_count());
+        ensure!(producers.task_count() > kind.create_count(), "the empty servers refuse the first request");
         if kind == Kind::Delayed {
-            let delayed = nodes.phase("due", figures, || wait_until_due(&nodes.servers, producers))?;
-            notes.push(format!("{delayed} tasks became due afterwards"));
+            let (delayed, _) = nodes.watch("due", servers, || wait_until_due(servers, producers))?;
+            println!("{delayed} tasks became due afterwards");
         }
 
-        nodes.kill()?;
-        nodes.spawn()?;
-        nodes.phase("restart", figures, || nodes.wait_until_ready())?;
-        nodes.phase("refill", figures, || producers.fill())?;
-        nodes.phase("repeat", figures, || repeat_key(&nodes.servers, producers, &first))?;
-        nodes.phase("drain", figures, || workers::drain(kind, producers))?;
-        nodes.phase("recover", figures, || recover(nodes, case, producers, notes))?;
-        nodes.kill()
+        nodes.kill_all()?;
+        nodes.spawn_all()?;
+        // A member with a full disk may stay behind, so this waits only until the nodes are ready.
+        nodes.watch("restart", servers, || {
+            servers.connections().iter_mut().try_for_each(|node| node.get("/readyz").map(drop))
+        })?;
+        nodes.watch("refill", servers, || producers.fill())?;
+        nodes.watch("repeat", servers, || repeat_key(servers, producers, &first))?;
+        nodes.watch("drain", servers, || workers::drain(kind, producers))?;
+        nodes.watch("recover", servers, || recover(nodes, self, producers))?;
+        nodes.kill_all()
     }
 }
 
@@ -120,7 +104,7 @@ fn repeat_key(servers: &Servers, producers: &Producers, first: &str) -> Result<(
 }
 
 /// Checks that the drained servers accept tasks, after at most one command.
-fn recover(nodes: &Nodes, case: &Case, producers: &Producers, notes: &mut Vec<String>) -> Result<()> {
+fn recover(nodes: &Nodes, case: &Case, producers: &Producers) -> Result<()> {
     let begun = Instant::now();
     let named = wait_for_room(nodes, producers, |refusal| {
         let command = refusal.split('`').skip(1).step_by(2).find(|quoted| quoted.starts_with("codeq "))?;
@@ -130,13 +114,10 @@ fn recover(nodes: &Nodes, case: &Case, producers: &Producers, notes: &mut Vec<St
         Some(command) if case.kind == Kind::Keyed && !command.contains("--keyed") => command + " --keyed",
         Some(command) => command,
         None if case.kind == Kind::Large => CLEANUP.to_owned(),
-        None => {
-            notes.push("needed no command".to_owned());
-            return Ok(());
-        }
+        None => return Ok(()),
     };
-    notes.push(format!("ran `{command}`"));
-    nodes.run(&command)?;
+    println!("running `{command}`");
+    nodes.run(command.split_whitespace().skip(1))?;
     if case.kind == Kind::Large {
         let used = while_progressing(|| {
             Ok(match nodes.used_mib()? {
@@ -144,7 +125,7 @@ fn recover(nodes: &Nodes, case: &Case, producers: &Producers, notes: &mut Vec<St
                 used => ControlFlow::Continue(format!("{used} MiB of a disk are in use after `{command}`")),
             })
         })?;
-        notes.push(format!("the disks emptied to at most {used} MiB"));
+        println!("the disks emptied to at most {used} MiB");
     }
     wait_for_room(nodes, producers, |_| None).map(drop)
 }
@@ -155,7 +136,7 @@ fn wait_for_room(
     producers: &Producers,
     remedy: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<String>> {
-    for mut connection in nodes.servers.connections() {
+    for mut connection in producers.servers.connections() {
         let mut last = String::new();
         let command = while_progressing(|| {
             let Some(refusal) = producers.offer_many(&mut connection)? else { return Ok(ControlFlow::Break(None)) };

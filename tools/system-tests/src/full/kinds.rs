@@ -6,10 +6,10 @@ use clap::ValueEnum;
 pub(super) const QUEUE: &str = "full";
 
 /// The highest value of `limits.batchCreate`.
-pub(super) const CREATE_COUNT_MAX: usize = 1000;
+const CREATE_COUNT_MAX: usize = 1000;
 
 /// The highest value of `limits.batchClaim`.
-pub(super) const CLAIM_COUNT_MAX: usize = 100;
+const CLAIM_COUNT_MAX: usize = 100;
 
 /// From this size of a disk on, small tasks that stay in memory fill the memory first.
 const AMPLE_DISK_MIB: u64 = 1024;

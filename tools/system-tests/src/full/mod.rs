@@ -1,11 +1,10 @@
 //! Fills servers with little memory and small disks until they refuse tasks, and checks that they restart, drain and
 //! accept tasks again. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `case`, `kinds`, `nodes`, `producers`, `workers`. `writes` is a check of its own.
+//! Reading order: `case`, `kinds`, `producers`, `workers`. `writes` is a check of its own.
 
 mod case;
 mod kinds;
-mod nodes;
 mod producers;
 mod workers;
 mod writes;
@@ -18,7 +17,7 @@ use crate::full::case::Case;
 use crate::full::kinds::Kind;
 use crate::variables::{self, read};
 
-/// Runs the cases that the [`variables`] select, and prints a line for each. Mounting the disks requires root.
+/// Runs the cases that the [`variables`] select, and prints their figures. Mounting the disks requires root.
 ///
 /// # Errors
 /// Fails after the last case if any has failed.

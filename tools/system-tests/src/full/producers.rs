@@ -1,8 +1,8 @@
 //! Creates tasks until the servers refuse them, and records the acknowledged ones.
 
 use std::ops::ControlFlow;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -32,7 +32,7 @@ pub(super) struct Producers {
     /// The time at which delayed tasks become due together. Without it, each has a delay of one second.
     wave: Mutex<Option<Wave>>,
     /// Their ledger has the tasks outside batches.
-    pub(super) servers: Arc<Servers>,
+    pub(super) servers: Servers,
     /// The ids of the acknowledged batches.
     pub(super) batches: Mutex<Vec<String>>,
     /// The first refusal since the last acknowledgement.
@@ -46,7 +46,7 @@ struct Wave {
 }
 
 impl Producers {
-    pub(super) fn new(servers: Arc<Servers>, kind: Kind, disk_mib: u64) -> Producers {
+    pub(super) fn new(servers: Servers, kind: Kind, disk_mib: u64) -> Producers {
         let members = kind.task_members(disk_mib);
         let (next, wave, batches, refused_since) = Default::default();
         Producers { kind, members, next, wave, servers, batches, refused_since }

@@ -7,7 +7,10 @@ use harness::is_timed;
 use serde_json::json;
 
 use crate::features::client::Retrying;
-use crate::soak::nodes::{CappedCluster, MEASURED};
+use crate::nodes::Nodes;
+
+/// The node that runs from the beginning to the end.
+const MEASURED: usize = 2;
 
 /// A quantity that must not grow with time.
 struct Curve {
@@ -48,11 +51,11 @@ impl Curves {
     }
 
     /// Measures the node and prints a row.
-    pub(super) fn sample(&mut self, nodes: &mut CappedCluster, flooded: usize) -> Result<()> {
+    pub(super) fn sample(&mut self, nodes: &Nodes, flooded: usize) -> Result<()> {
         let process = nodes.cluster.process(MEASURED)?;
         let values = [
-            nodes.cluster.resident_bytes(MEASURED)? as f64 / MIB,
-            nodes.disks[MEASURED].used_bytes()? as f64 / MIB,
+            harness::status_bytes(process, "VmRSS")? as f64 / MIB,
+            nodes.cluster.disks[MEASURED].used_bytes()? as f64 / MIB,
             std::fs::read_dir(format!("/proc/{process}/fd"))?.count() as f64,
             latency_ms(&Retrying(vec![nodes.cluster.addr(MEASURED)])).context("cannot measure the latency")?,
         ];

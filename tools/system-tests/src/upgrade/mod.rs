@@ -3,12 +3,12 @@
 //! Each scenario checks that no acknowledged operation is lost, that no request of a retrying client fails, and that
 //! the replicas agree at the end. A timed run also checks that writes pause for less than a second.
 //!
-//! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `requests` (what must keep
+//! Reading order: `releases` (the old programs), `operator` (the commands), `requests` (what must keep
 //! working), `workflow` (what must finish), `new_features` (what must wait for 0.4), `backlog`, `pause`.
 
 mod backlog;
 mod new_features;
-mod nodes;
+mod operator;
 mod pause;
 mod releases;
 mod requests;
@@ -30,7 +30,7 @@ use crate::features::tasks::{self, Features};
 use crate::load::verdict::{judge, wait_until_drained};
 use crate::load::{self, Shared};
 use crate::upgrade::new_features::NewFeatures;
-use crate::upgrade::nodes::{Nodes, Programs, Version, shorten_log};
+use crate::upgrade::operator::{Operator, Programs, Version, shorten_log};
 pub use crate::upgrade::releases::{RELEASES, Release};
 use crate::upgrade::workflow::Workflow;
 use crate::variables;
@@ -95,8 +95,8 @@ pub fn test(version: &str, scenario: Scenario) -> Result<()> {
 
 /// Runs a scenario and returns the longest pause of writes.
 fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Duration> {
-    let mut nodes = Nodes::found(programs, prepare(programs, scenario, name)?, name)?;
-    let servers = nodes.cluster.addrs();
+    let mut operator = Operator::found(programs, prepare(programs, scenario, name)?)?;
+    let servers = operator.cluster.addrs();
     let shared = Shared::new(COMMANDS, &servers).in_own_queues();
     let (pause, ledger) = load::run(&shared, 1, CONNECTIONS, || {
         let mut usage = Usage {
@@ -108,12 +108,12 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
             prepared: None,
         };
         let pause = pause::longest_pause(&servers, || match scenario {
-            Scenario::OldLeader => rolling(&mut nodes, &mut usage, NODES - 1),
-            Scenario::NewLeader => rolling(&mut nodes, &mut usage, 0),
-            Scenario::Behind => behind(&mut nodes, programs.release),
-            Scenario::Back => back(&mut nodes, &mut usage),
-            Scenario::Backlog => backlog::upgrade(&mut nodes, programs.release),
-            Scenario::Refused => refused(&mut nodes, &mut usage),
+            Scenario::OldLeader => rolling(&mut operator, &mut usage, NODES - 1),
+            Scenario::NewLeader => rolling(&mut operator, &mut usage, 0),
+            Scenario::Behind => behind(&mut operator, programs.release),
+            Scenario::Back => back(&mut operator, &mut usage),
+            Scenario::Backlog => backlog::upgrade(&mut operator, programs.release),
+            Scenario::Refused => refused(&mut operator, &mut usage),
         })?;
         usage.end()?;
         shared.drain();
@@ -121,11 +121,12 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
         Ok(pause)
     })?;
     judge(&ledger, &servers, COMMANDS)?;
-    nodes.check_versions()?;
-    nodes.check_replicas()?;
+    operator.check_versions()?;
+    operator.check_replicas()?;
     // A release that is too old cannot decode the health report that it receives before its refusal.
     for (place, name) in NAMES.iter().enumerate().filter(|_| programs.release.rolls) {
-        let undecoded = nodes.count_logged(place, "invalid message")? + nodes.count_logged(place, "invalid frame")?;
+        let undecoded =
+            operator.cluster.logged(place, "invalid message")? + operator.cluster.logged(place, "invalid frame")?;
         ensure!(undecoded == 0, "{name} could not decode {undecoded} messages of its peers");
     }
     Ok(pause)
@@ -144,19 +145,19 @@ fn prepare(programs: &Programs, scenario: Scenario, name: &str) -> Result<Cluste
 }
 
 /// Upgrades the nodes in their order. The node `leader` leads all shards whenever it runs.
-fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()> {
-    nodes.lead(leader)?;
-    nodes.back_up()?;
+fn rolling(operator: &mut Operator<'_>, usage: &mut Usage, leader: usize) -> Result<()> {
+    operator.lead(leader)?;
+    operator.back_up()?;
     usage.check()?;
     let must_wait = usage.release.features == Features::LongTasks;
     let new_features = must_wait.then(|| NewFeatures::prepare(&usage.servers, 0)).transpose()?;
     for (place, name) in NAMES.iter().enumerate() {
-        nodes.upgrade(place)?;
-        nodes.lead(leader)?;
+        operator.upgrade(place)?;
+        operator.lead(leader)?;
         if place < leader && usage.release.features >= Features::LongTasks {
             requests::check_empty_purge(usage.servers[place], &format!("purge-{name}"))?;
         }
-        nodes.check_versions()?;
+        operator.check_versions()?;
         usage.check().with_context(|| format!("after the upgrade of {name}"))?;
         if place < NODES - 1 {
             requests::check_warnings(usage.release, usage.servers[place], &format!("warnings-{name}"))?;
@@ -168,54 +169,54 @@ fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()
 
 /// An upgraded node takes snapshots from an old leader. The last old node takes them from an upgraded leader if it
 /// reads their format. If not, it holds the gates shut until it is upgraded.
-fn behind(nodes: &mut Nodes<'_>, release: Release) -> Result<()> {
-    nodes.lead(2)?;
-    nodes.stop(0)?;
-    nodes.outrun(2, 0)?;
-    nodes.catch_up(0, Version::New)?;
-    nodes.upgrade(1)?;
+fn behind(operator: &mut Operator<'_>, release: Release) -> Result<()> {
+    operator.lead(2)?;
+    operator.stop(0)?;
+    operator.outrun(2, 0)?;
+    operator.catch_up(0, Version::New)?;
+    operator.upgrade(1)?;
     // A leader that sees a member fall behind keeps the log for it on disk, so another one takes over after the stop.
-    nodes.lead(0)?;
-    nodes.stop(2)?;
+    operator.lead(0)?;
+    operator.stop(2)?;
     // The node that is asked must learn from the leader who is behind.
-    nodes.lead(1)?;
-    nodes.outrun(1, 2)?;
+    operator.lead(1)?;
+    operator.outrun(1, 2)?;
     if release.reads_new_data() {
-        nodes.catch_up(2, Version::Old)?;
-        return nodes.upgrade(2);
+        operator.catch_up(2, Version::Old)?;
+        return operator.upgrade(2);
     }
-    nodes.start(2, Version::Old)?;
-    wait_until("the check of the quorum to name the missing snapshot", || match nodes.check_quorum(1) {
+    operator.start(2, Version::Old)?;
+    wait_until("the check of the quorum to name the missing snapshot", || match operator.check_quorum(1) {
         Ok(passed) => bail!("a member is behind, but the check says {passed}"),
         Err(failed) => Ok(format!("{failed:#}").contains("waiting for a snapshot")),
     })?;
-    wait_until("the leader's advice", || Ok(nodes.count_logged(1, &format!("upgrade {}", NAMES[2]))? > 0))?;
-    nodes.upgrade(2)
+    wait_until("the leader's advice", || Ok(operator.cluster.logged(1, &format!("upgrade {}", NAMES[2]))? > 0))?;
+    operator.upgrade(2)
 }
 
 /// Upgrades two nodes and returns them to the old version.
-fn back(nodes: &mut Nodes<'_>, usage: &mut Usage) -> Result<()> {
-    nodes.upgrade(0)?;
-    nodes.upgrade(1)?;
-    nodes.lead(0)?;
+fn back(operator: &mut Operator<'_>, usage: &mut Usage) -> Result<()> {
+    operator.upgrade(0)?;
+    operator.upgrade(1)?;
+    operator.lead(0)?;
     usage.check()?;
-    nodes.go_back(1)?;
-    nodes.go_back(0)?;
+    operator.go_back(1)?;
+    operator.go_back(0)?;
     usage.check().context("after the return to the release")
 }
 
 /// Takes both ways out of a direct upgrade from a release that is too old.
-fn refused(nodes: &mut Nodes<'_>, usage: &mut Usage) -> Result<()> {
-    nodes.back_up()?;
-    nodes.lead(0)?;
-    nodes.upgrade_refused(0)?;
-    nodes.stop_unchecked(0)?;
-    nodes.start_old_again(0)?;
+fn refused(operator: &mut Operator<'_>, usage: &mut Usage) -> Result<()> {
+    operator.back_up()?;
+    operator.lead(0)?;
+    operator.upgrade_refused(0)?;
+    operator.cluster.stop(0)?;
+    operator.start_old_again(0)?;
     usage.check().context("after the return to the release")?;
-    nodes.upgrade_refused(0)?;
-    (0..NODES).try_for_each(|place| nodes.stop_unchecked(place))?;
-    (0..NODES).try_for_each(|place| nodes.start(place, Version::New))?;
-    (0..NODES).try_for_each(|place| nodes.wait_for(place))?;
+    operator.upgrade_refused(0)?;
+    (0..NODES).try_for_each(|place| operator.cluster.stop(place))?;
+    (0..NODES).try_for_each(|place| operator.start(place, Version::New))?;
+    (0..NODES).try_for_each(|place| operator.wait_for(place))?;
     usage.check().context("after the restart of all nodes")
 }
 

@@ -1,9 +1,9 @@
-//! Three nodes that change their versions with the commands of `docs/upgrade.md`.
+//! Changes the versions of a cluster's nodes with the commands of `docs/upgrade.md`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::{PATIENCE, ended, eventually, printed};
 use serde_json::json;
 
@@ -37,30 +37,29 @@ pub(super) struct Programs {
     pub(super) new: PathBuf,
 }
 
-/// A cluster whose nodes run either program.
-pub(super) struct Nodes<'a> {
+/// The operator of a cluster whose nodes run either program.
+pub(super) struct Operator<'a> {
     pub(super) cluster: Cluster,
     programs: &'a Programs,
     versions: [Version; NODES],
-    logs: PathBuf,
 }
 
-impl<'a> Nodes<'a> {
+impl<'a> Operator<'a> {
     /// Founds a cluster of the old version.
-    pub(super) fn found(programs: &'a Programs, mut cluster: Cluster, name: &str) -> Result<Nodes<'a>> {
+    pub(super) fn found(programs: &'a Programs, mut cluster: Cluster) -> Result<Operator<'a>> {
         cluster.option("--shards", SHARDS);
         if programs.release.features >= Features::TaskOptions {
             cluster.option("--webhook-targets", "127.0.0.1/32");
         }
         cluster.start_all()?;
-        Ok(Nodes { cluster, programs, versions: [Version::Old; NODES], logs: Cluster::logs(name) })
+        Ok(Operator { cluster, programs, versions: [Version::Old; NODES] })
     }
 
     /// The steps "Before you start".
     pub(super) fn back_up(&self) -> Result<()> {
         let file = self.cluster.folder().within("before-upgrade.tar").display().to_string();
         self.wait(0, &["--voters", "3"])?;
-        self.codeq(0, &["snapshot", "save", &file])?;
+        self.cluster.command(0, &["snapshot", "save", &file])?;
         printed(Command::new(&self.programs.new).args(["snapshot", "verify", &file]))?;
         self.check_versions()
     }
@@ -77,10 +76,10 @@ impl<'a> Nodes<'a> {
     pub(super) fn upgrade_refused(&mut self, place: usize) -> Result<()> {
         let remedy = "upgrade all nodes to 0.4.0 first";
         self.stop(place)?;
-        let before = (0..NODES).map(|node| self.count_logged(node, remedy)).collect::<Result<Vec<_>>>()?;
+        let before = (0..NODES).map(|node| self.cluster.logged(node, remedy)).collect::<Result<Vec<_>>>()?;
         self.start(place, Version::New)?;
         for (node, before) in before.iter().enumerate() {
-            wait_until("each node to log the refusal", || Ok(self.count_logged(node, remedy)? > *before))?;
+            wait_until("each node to log the refusal", || Ok(self.cluster.logged(node, remedy)? > *before))?;
         }
         let others = Retrying(Cluster::others(place).map(|other| self.cluster.addr(other)).to_vec());
         others.post("/v1/codeq/tasks", &json!({ "command": "refused", "payload": 1 }))?;
@@ -111,34 +110,28 @@ impl<'a> Nodes<'a> {
     /// Starts a node that the log has outrun, and checks that it catches up by a snapshot.
     pub(super) fn catch_up(&mut self, place: usize, version: Version) -> Result<()> {
         let installed = "raft.snapshot.installed";
-        let before = self.count_logged(place, installed)?;
+        let before = self.cluster.logged(place, installed)?;
         self.start(place, version)?;
         self.wait_for(place)?;
-        wait_until("the ready node to log its snapshot", || Ok(self.count_logged(place, installed)? > before))
+        wait_until("the ready node to log its snapshot", || Ok(self.cluster.logged(place, installed)? > before))
     }
 
     /// Stops a node as soon as the check of the quorum allows it.
     pub(super) fn stop(&mut self, place: usize) -> Result<()> {
         eventually(PATIENCE, || self.check_quorum(place))?;
-        self.stop_unchecked(place)
-    }
-
-    pub(super) fn stop_unchecked(&mut self, place: usize) -> Result<()> {
-        self.cluster.terminate(place)?;
-        self.cluster.wait_until_stopped(place)
+        self.cluster.stop(place)
     }
 
     /// Asks whether a node may stop. An upgraded node answers if there is one.
     pub(super) fn check_quorum(&self, place: usize) -> Result<String> {
         let asked = self.versions.iter().position(|version| *version == Version::New).unwrap_or(place);
-        self.codeq(asked, &["check", "quorum", "--node", NAMES[place]])
+        self.cluster.command(asked, &["check", "quorum", "--node", NAMES[place]])
     }
 
     pub(super) fn start(&mut self, place: usize, version: Version) -> Result<()> {
         self.versions[place] = version;
-        let mut command = Command::new(self.program(place));
-        self.cluster.arguments(&mut command, place);
-        self.cluster.spawn_as(place, command)
+        self.cluster.install(place, if version == Version::Old { &self.programs.old } else { &self.programs.new });
+        self.cluster.spawn(place)
     }
 
     /// The gate after a restart.
@@ -148,12 +141,12 @@ impl<'a> Nodes<'a> {
 
     fn wait(&self, place: usize, conditions: &[&str]) -> Result<()> {
         let longest = format!("{}s", PATIENCE.as_secs());
-        self.codeq(place, &[&["wait", "--for", &longest], conditions].concat()).map(drop)
+        self.cluster.command(place, &[&["wait", "--for", &longest], conditions].concat()).map(drop)
     }
 
     /// Makes a node the leader of all shards.
     pub(super) fn lead(&self, place: usize) -> Result<()> {
-        eventually(PATIENCE, || self.codeq(place, &["leader", "transfer", NAMES[place]])).map(drop)
+        eventually(PATIENCE, || self.cluster.command(place, &["leader", "transfer", NAMES[place]])).map(drop)
     }
 
     /// Writes until the log of `leader`, which leads all shards, lacks entries that the stopped node `away` needs.
@@ -169,17 +162,11 @@ impl<'a> Nodes<'a> {
         self.cluster.post(leader, "/cluster/snapshot/trigger", &json!({})).map(drop)
     }
 
-    /// Counts the lines of a node's log that contain `text`.
-    pub(super) fn count_logged(&self, place: usize, text: &str) -> Result<usize> {
-        let log = std::fs::read_to_string(self.logs.join(NAMES[place]).with_extension("log"))?;
-        Ok(log.lines().filter(|line| line.contains(text)).count())
-    }
-
     /// Checks that `codeq version --all` fails exactly while the versions differ.
     pub(super) fn check_versions(&self) -> Result<()> {
         let is_mixed = self.versions.iter().any(|version| *version != self.versions[0]);
         eventually(PATIENCE, || {
-            let status = ended(&mut self.command(0, &["version", "--all"]))?.status;
+            let status = ended(&mut self.cluster.client(0, &["version", "--all"]))?.status;
             ensure!(status.success() != is_mixed, "`codeq version --all` ended with {status} for {:?}", self.versions);
             Ok(())
         })
@@ -188,7 +175,7 @@ impl<'a> Nodes<'a> {
     /// Checks that all nodes have the same rows. They must run one version and have no load.
     pub(super) fn check_replicas(&self) -> Result<()> {
         let dump = |place: usize| {
-            let mut command = Command::new(self.program(place));
+            let mut command = Command::new(self.cluster.program(place));
             let dump = printed(command.args(["debug", "db", "dump", "--data-dir"]).arg(self.cluster.data(place)));
             // A member counts the stored bytes of completed tasks only from its upgrade on.
             let is_compared = |line: &&str| !line.starts_with("INSERT INTO usage_");
@@ -199,7 +186,7 @@ impl<'a> Nodes<'a> {
         };
         // A timer can add an entry between the checkpoints of two nodes.
         let dumps = eventually(PATIENCE, || {
-            self.codeq(0, &["snapshot", "trigger"])?;
+            self.cluster.command(0, &["snapshot", "trigger"])?;
             let dumps = (0..NODES).map(dump).collect::<Result<Vec<String>>>()?;
             let first = positions(&dumps[0]);
             let are_level = !first.is_empty() && dumps.iter().all(|dump| positions(dump) == first);
@@ -212,24 +199,6 @@ impl<'a> Nodes<'a> {
         }
         println!("the replicas agree in {} rows", dumps[0].lines().filter(|line| line.starts_with("INSERT")).count());
         Ok(())
-    }
-
-    fn program(&self, place: usize) -> &Path {
-        match self.versions[place] {
-            Version::Old => &self.programs.old,
-            Version::New => &self.programs.new,
-        }
-    }
-
-    /// Runs a command on the machine of a node: with its program, and with the node as the endpoint.
-    pub(super) fn codeq(&self, place: usize, arguments: &[&str]) -> Result<String> {
-        printed(&mut self.command(place, arguments)).with_context(|| format!("at {}", NAMES[place]))
-    }
-
-    fn command(&self, place: usize, arguments: &[&str]) -> Command {
-        let mut command = Command::new(self.program(place));
-        command.args(arguments).env_clear().env("CODEQ_ENDPOINTS", self.cluster.addr(place).to_string());
-        command
     }
 }
 
