@@ -4,8 +4,8 @@
 //! `tests/system.rs` has one test for each scenario, and cargo-nextest runs them. The benchmarks of xtask use the same
 //! [`cluster`] and [`load`].
 //!
-//! A slow machine makes these tests slower, never wrong. Only a timed run ([`harness::is_timed`]) asserts an upper
-//! bound on a duration, or anything else that a stalled process can break.
+//! A slow machine makes these tests slower, never wrong. Every run makes the same assertions, and only prints
+//! durations.
 
 #![expect(clippy::print_stdout, reason = "the scenarios print their figures")]
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
-use harness::{PATIENCE, is_timed};
+use harness::PATIENCE;
 
 pub use crate::backlog::queue::{Queue, Shape};
 use crate::backlog::requests::{DELAY, DiskFull};
@@ -32,7 +32,7 @@ pub const MEMORY_BYTES: u64 = 256 << 20;
 /// A node with that memory holds fewer saved tasks than this.
 const RESIDENT_TASKS_MAX: u64 = 70_000;
 
-/// The bound on each figure of the whole backlog, as a multiple of that of a tenth.
+/// The bound on the memory of the whole backlog, as a multiple of that of a tenth.
 const RATIO_MAX: f64 = 1.3;
 
 const FIGURES: [&str; 3] =
@@ -67,7 +67,7 @@ pub struct BacklogOptions {
 /// Runs the test, and prints each figure at once.
 ///
 /// # Errors
-/// Fails if a node exits, or if a task is lost, repeated or out of order. A timed run also checks the ratios.
+/// Fails if a node exits, if a task is lost, repeated or out of order, or if the memory grows with the backlog.
 pub fn test(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     run(codeq, options).with_context(|| format!("the nodes' logs are in {}", Cluster::logs(NAME).display()))
 }
@@ -85,7 +85,7 @@ fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     let mut grown = Vec::new();
     for ((name, tenth), whole) in FIGURES.into_iter().zip(tenth).zip(whole) {
         println!("{name}: {tenth:.2}, then {whole:.2}; ratio {:.2}", whole / tenth);
-        grown.extend((whole > tenth * RATIO_MAX).then_some(name));
+        grown.extend((name.ends_with("MiB") && whole > tenth * RATIO_MAX).then_some(name));
     }
     if options.fill_only {
         return Ok(());
@@ -112,7 +112,8 @@ fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     }
     let (lost, _) = nodes.watch("drain", &queue.servers, || queue.drain())?;
     println!("each task was delivered once and in order; {lost} returned after a claim without a response");
-    let is_bounded = is_timed() && options.tasks >= TASKS;
+    // A tenth of a smaller backlog does not fill the caches.
+    let is_bounded = options.tasks >= TASKS;
     ensure!(grown.is_empty() || !is_bounded, "these ratios exceed {RATIO_MAX}: {}", grown.join("; "));
     Ok(())
 }

@@ -7,10 +7,11 @@ mod names;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use harness::{
-    Answer, Client, End, Folder, PATIENCE, Process, Server, Signal, eventually, free_addrs, is_timed, printed, target,
+    Answer, Client, End, Folder, PATIENCE, Process, Server, Signal, eventually, free_addrs, printed, target,
 };
 use serde_json::{Value, json};
 
@@ -38,7 +39,7 @@ pub(crate) const OPTIONS: &[&str] = &[
 ];
 
 /// An election timeout that no stall of a busy machine reaches.
-const STEADY_ELECTION_TIMEOUT: &str = "10s";
+pub(crate) const STEADY_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Three nodes of one cluster.
 pub struct Cluster {
@@ -193,9 +194,8 @@ impl Cluster {
     }
 
     /// Prevents elections that a stall of the machine causes. A leader whose process ends is still replaced at once.
-    /// A timed run keeps the default timeout.
     pub(crate) fn steady(mut self) -> Cluster {
-        self.is_steady = !is_timed();
+        self.is_steady = true;
         self
     }
 
@@ -204,11 +204,6 @@ impl Cluster {
         (0..NODES).try_for_each(|place| self.kill(place))?;
         self.is_steady = false;
         self.start_all()
-    }
-
-    /// Ends the effect of [`Cluster::steady`].
-    pub(crate) fn end_steady(&mut self) -> Result<()> {
-        if self.is_steady { self.restart_all() } else { Ok(()) }
     }
 
     /// Returns addresses that no other cluster uses.
@@ -334,7 +329,7 @@ impl Cluster {
         command.args(["--public-url", &format!("http://{}", node.http)]);
         command.args(["--raft-addr", &node.raft.to_string(), "--raft-advertise", &node.reach.to_string()]);
         if self.is_steady {
-            command.args(["--election-timeout", STEADY_ELECTION_TIMEOUT]);
+            command.args(["--election-timeout", &format!("{}s", STEADY_ELECTION_TIMEOUT.as_secs())]);
         }
     }
 
@@ -466,25 +461,39 @@ impl Cluster {
         (0..NODES).filter_map(|place| self.view(place)).map(|view| view.term).max().context("no node responds")
     }
 
-    /// In a timed run, checks that `leader` still leads in `term` after `event`. In other runs, a stall of the machine
-    /// can cause an election at any time.
-    pub(crate) fn check_no_election(&self, leader: usize, term: u64, event: &str) -> Result<()> {
-        let after = self.view(leader).context("the leader does not respond")?;
+    /// Runs `fault`, and checks that the leader keeps its term until every node reaches it again.
+    pub(crate) fn without_election(
+        &mut self,
+        name: &str,
+        fault: impl FnOnce(&mut Cluster) -> Result<()>,
+    ) -> Result<()> {
+        ensure!(self.is_steady, "a stall can cause an election, unless the cluster is steady");
+        let (leader, term) = (self.leader()?, self.term()?);
+        fault(self)?;
+        for place in 0..NODES {
+            let read = self.ask(place, "GET", "/v1/codeq/tasks?limit=1&consistency=linearizable", &Value::Null)?;
+            ensure!(read.status == 200, "a read after {name} returned {read}");
+        }
+        self.wait_until_whole()?;
+        let (next, after) = (self.leader()?, self.term()?);
         ensure!(
-            !is_timed() || (after.ready && after.term == term),
-            "{} should still lead in term {term} after {event}; it reports {after:?}",
-            NAMES[leader]
+            (next, after) == (leader, term),
+            "{} led in term {term}, but after {name}, {} leads in term {after}",
+            NAMES[leader],
+            NAMES[next]
         );
+        println!("{name}: no election");
         Ok(())
     }
 
-    /// Makes the node `to` the leader of group 0, by a request to the node `asked`. On a slow machine a transfer can
-    /// time out, so only a timed run requires that the first request succeeds.
+    /// Makes the node `to` the leader of group 0, by a request to the node `asked`. In a steady cluster, the first
+    /// request must succeed. In any other, an election can interrupt it.
     pub(crate) fn transfer(&self, asked: usize, to: usize) -> Result<()> {
+        let body = json!({ "to": NAMES[to], "timeoutMs": 2 * STEADY_ELECTION_TIMEOUT.as_millis() });
         wait_until("the transfer of leadership", || {
-            let answer = self.post(asked, "/cluster/leader/transfer", &json!({ "to": NAMES[to] }))?;
+            let answer = self.post(asked, "/cluster/leader/transfer", &body)?;
             let is_done = answer.status == 200 && answer.json()?["leader"] == NAMES[to];
-            let may_repeat = !is_timed() && [409, 503, 504].contains(&answer.status);
+            let may_repeat = !self.is_steady && [409, 503, 504].contains(&answer.status);
             ensure!(is_done || may_repeat, "the transfer to {} returned {answer}", NAMES[to]);
             Ok(is_done)
         })

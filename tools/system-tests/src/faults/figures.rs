@@ -79,6 +79,10 @@ impl Figures {
         self.0.push(took);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns all durations in the order of the rounds.
     pub(super) fn into_all(self) -> Vec<Duration> {
         self.0

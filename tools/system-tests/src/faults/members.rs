@@ -214,7 +214,7 @@ fn act(cluster: &Cluster, place: usize, method: &str, path: &str, body: &Value) 
 /// Transfers leadership repeatedly. Then makes the leader step down and checks that it does not lead again too early.
 /// Returns the duration of each transfer.
 pub(super) fn transfers(run: &Run) -> Result<Vec<Duration>> {
-    let mut cluster = Cluster::new(run.codeq(), "transfers", false)?;
+    let mut cluster = Cluster::new(run.codeq(), "transfers", false)?.steady();
     let mut rng = run.rng();
     let rounds = run.rounds(20, 1000);
     let (took, gaps) = run.under_load(&mut cluster, |cluster, shared| {
@@ -242,6 +242,7 @@ pub(super) fn transfers(run: &Run) -> Result<Vec<Duration>> {
             leader = to;
             pause(&mut rng);
         }
+        cluster.restart_all()?;
         stays_out(cluster)?;
         Ok((took, gaps))
     })?;

@@ -4,11 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use base::rng::SplitMix;
-use harness::is_timed;
 use serde_json::json;
 
 use crate::cluster::links::LinkMode;
-use crate::cluster::{Cluster, NAMES, NODES, wait_until};
+use crate::cluster::{Cluster, NAMES, NODES, STEADY_ELECTION_TIMEOUT, wait_until};
 use crate::faults::figures::{Figures, Watch};
 use crate::faults::run::{Run, calm};
 use crate::load::Shared;
@@ -27,7 +26,10 @@ const ENDS_EVERY: Duration = Duration::from_millis(150);
 
 /// Runs each network fault in turn.
 pub(super) fn links(run: &Run) -> Result<()> {
-    let mut cluster = Cluster::new(run.codeq(), "links", true)?;
+    let mut cluster = Cluster::new(run.codeq(), "links", true)?.steady();
+    cluster.start_all()?;
+    needless_elections(&mut cluster)?;
+    cluster.restart_all()?;
     let mut rng = run.rng();
     let (steps, outages) = run.under_load(&mut cluster, |cluster, shared| {
         let [mut steps, mut outages] = [(); 2].map(|()| Figures::default());
@@ -44,7 +46,7 @@ pub(super) fn links(run: &Run) -> Result<()> {
             outages.add(outage);
             for (mode, lasts) in [(LinkMode::Held, ISOLATED), (LinkMode::Closed, ISOLATED / 2)] {
                 isolated_follower(cluster, mode, lasts)?;
-                println!("round {round}: isolated a follower ({mode:?}), it returned in the same term");
+                println!("round {round}: isolated a follower ({mode:?}), it returned");
             }
             let cut = CUT[usize::from(!run.quick)];
             one_way(cluster, shared, cut, round)?;
@@ -57,21 +59,41 @@ pub(super) fn links(run: &Run) -> Result<()> {
     Ok(())
 }
 
-/// An isolated leader must step down and report it, while the other nodes elect a new one.
-fn isolated_leader(cluster: &Cluster, shared: &Shared) -> Result<(Duration, Duration)> {
-    cluster.wait_until_whole()?;
-    let leader = cluster.leader()?;
-    let mut watch = Watch::begin(shared);
-    let isolated = Instant::now();
+/// Returning nodes and slow links must cause no election. Each fault outlasts the election timeout. There is no load,
+/// so the log of a returning follower is complete enough to win.
+fn needless_elections(cluster: &mut Cluster) -> Result<()> {
+    let open = |cluster: &mut Cluster| cluster.links().map(|links| links.set_all(LinkMode::Open));
+    let former = cluster.leader()?;
+    isolate(cluster, former)?;
+    check_refuses(cluster, former)?;
+    cluster.leader_of(&Cluster::others(former))?;
+    cluster.without_election("the return of an isolated leader", open)?;
+    for mode in [LinkMode::Held, LinkMode::Closed] {
+        cluster.without_election(&format!("the return of an isolated follower ({mode:?})"), |cluster| {
+            cluster.links()?.set_around(former, mode);
+            wait_until("the follower to campaign", || {
+                Ok(cluster.view(former).is_some_and(|view| view.role != "follower"))
+            })?;
+            open(cluster)
+        })?;
+    }
+    cluster.without_election("a delay of all connections", |cluster| {
+        cluster.links()?.set_all(LinkMode::Delayed(10 * DELAY));
+        std::thread::sleep(2 * STEADY_ELECTION_TIMEOUT);
+        open(cluster)
+    })
+}
+
+/// Isolates the leader, and waits until it steps down.
+fn isolate(cluster: &Cluster, leader: usize) -> Result<()> {
     cluster.links()?.set_around(leader, LinkMode::Held);
     wait_until("the isolated leader to step down", || {
         Ok(cluster.view(leader).is_some_and(|view| view.role != "leader"))
-    })?;
-    let step = isolated.elapsed();
-    // If a stall has cost the node its leadership just before, it still waits for its successor.
-    if !is_timed() {
-        wait_until("the isolated node to report it", || Ok(cluster.get(leader, "/readyz")?.status == 503))?;
-    }
+    })
+}
+
+/// Checks that an isolated former leader refuses writes and is not ready.
+fn check_refuses(cluster: &Cluster, leader: usize) -> Result<()> {
     let answer =
         cluster.post(leader, "/v1/codeq/tasks", &json!({ "command": "load-0", "payload": { "number": 0 } }))?;
     let body = answer.json()?;
@@ -83,39 +105,47 @@ fn isolated_leader(cluster: &Cluster, shared: &Shared) -> Result<(Duration, Dura
     );
     let ready = cluster.get(leader, "/readyz")?;
     ensure!(ready.status == 503, "{} is isolated but reports ready: {ready}", NAMES[leader]);
+    Ok(())
+}
+
+/// An isolated leader must step down and report it, while the other nodes elect a new one.
+fn isolated_leader(cluster: &Cluster, shared: &Shared) -> Result<(Duration, Duration)> {
+    cluster.wait_until_whole()?;
+    let leader = cluster.leader()?;
+    let mut watch = Watch::begin(shared);
+    let isolated = Instant::now();
+    isolate(cluster, leader)?;
+    let step = isolated.elapsed();
+    // If a stall has cost the node its leadership just before, it still waits for its successor.
+    wait_until("the isolated node to report it", || Ok(cluster.get(leader, "/readyz")?.status == 503))?;
+    check_refuses(cluster, leader)?;
     // The load has left the isolated node, so any acknowledged write is from the others.
     let outage = watch.first_after(isolated)?;
     std::thread::sleep(ISOLATED.saturating_sub(isolated.elapsed()));
-    let others = Cluster::others(leader);
-    let next = cluster.leader_of(&others)?;
-    let term = cluster.view(next).context("the leader does not respond")?.term;
+    cluster.leader_of(&Cluster::others(leader))?;
     cluster.links()?.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
-    cluster.check_no_election(next, term, "the return of an isolated leader")?;
     Ok((step, outage))
 }
 
-/// An isolated follower must not increase its term, and must not cause an election when it returns.
+/// An isolated follower must not increase its term.
 fn isolated_follower(cluster: &Cluster, mode: LinkMode, lasts: Duration) -> Result<()> {
     let leader = cluster.leader()?;
-    let term = cluster.view(leader).context("the leader does not respond")?.term;
     let follower = Cluster::others(leader)[0];
     cluster.links()?.set_around(follower, mode);
-    let connected = cluster.term()?;
+    let term = cluster.term()?;
     std::thread::sleep(lasts);
     let alone = cluster.view(follower).context("the isolated node does not respond")?;
     // A stall of the machine can begin an election just before the isolation. Without pre-votes, the follower would
     // begin one after each timeout.
-    let term_max = if is_timed() { term } else { connected + 1 };
     ensure!(
-        alone.term <= term_max,
+        alone.term <= term + 1,
         "{} is isolated and increased its term from {term} to {}",
         NAMES[follower],
         alone.term
     );
     cluster.links()?.set_all(LinkMode::Open);
-    cluster.wait_until_whole()?;
-    cluster.check_no_election(leader, term, "the return of an isolated follower")
+    cluster.wait_until_whole()
 }
 
 /// Cuts each direction between the leader and its followers separately. Writes must continue each time.
@@ -155,8 +185,6 @@ fn one_way(cluster: &Cluster, shared: &Shared, lasts: Duration, round: u32) -> R
 /// Delays all directions, then closes all connections repeatedly.
 fn all_ways(cluster: &Cluster, shared: &Shared, lasts: Duration, rng: &mut SplitMix, round: u32) -> Result<()> {
     let links = cluster.links()?;
-    let leader = cluster.leader()?;
-    let term = cluster.view(leader).context("the leader does not respond")?.term;
     let mut watch = Watch::begin(shared);
     let begun = Instant::now();
     links.set_all(LinkMode::Delayed(DELAY));
@@ -164,7 +192,6 @@ fn all_ways(cluster: &Cluster, shared: &Shared, lasts: Duration, rng: &mut Split
     let slow = watch.rate(begun, Instant::now());
     links.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
-    cluster.check_no_election(leader, term, "a delay of all connections")?;
 
     let begun = Instant::now();
     while begun.elapsed() < lasts {

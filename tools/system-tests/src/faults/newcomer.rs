@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::{PATIENCE, eventually, is_timed};
+use harness::{PATIENCE, eventually};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, NAMES, NODES};
@@ -20,10 +20,6 @@ const BEFORE: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
 
 /// Time from the start of the new member until it is killed and restarted, in a quick run and in a full one.
 const KILLED_AFTER: [Duration; 2] = [Duration::from_millis(150), Duration::from_secs(3)];
-
-/// On a slow machine, the load can outrun the short log during each installation of a snapshot. Unless the run is
-/// timed, the load therefore creates no more tasks after this time.
-const CHASE_MAX: Duration = Duration::from_secs(15);
 
 /// How many times as long as the creation of the tasks a join may take, beyond the usual patience.
 const FILLS_PER_JOIN_MAX: u32 = 3;
@@ -47,8 +43,12 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
     println!("{tasks} tasks of {PAYLOAD_BYTES} bytes created in {:.1} s", begun.elapsed().as_secs_f64());
     // A snapshot takes time in proportion to its tasks, as their creation does.
     let patience = PATIENCE + begun.elapsed() * FILLS_PER_JOIN_MAX;
-    cluster.end_steady()?;
+    cluster.restart_all()?;
     let joins = run.under_load(&mut cluster, |cluster, shared| {
+        if run.quick {
+            // About one request is in progress at a time, which leaves a busy machine capacity for the snapshot.
+            shared.pace(run.connections.into());
+        }
         let mut joins = Figures::default();
         for round in 1..=run.rounds(1, 3) {
             cluster.wait_until_whole()?;
@@ -67,13 +67,9 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
             cluster.kill(place)?;
             cluster.spawn(place)?;
             eventually(patience, || {
-                if !is_timed() && begun.elapsed() > CHASE_MAX {
-                    shared.drain();
-                }
                 ensure!(cluster.view(place).is_some_and(|view| view.voter), "the new member does not vote");
                 Ok(())
             })?;
-            shared.resume();
             let took = begun.elapsed();
             let during = watch.rate(begun, Instant::now());
             cluster.wait_until_ready(place)?;
@@ -101,6 +97,6 @@ fn check_logs(cluster: &Cluster) -> Result<()> {
         logged("raft.snapshot.preparing")? > 0 || logged("raft.snapshot.sending")? == 0,
         "no node has logged that it prepares the snapshot"
     );
-    ensure!(logged("alarm link-broken raised")? == 0 || !is_timed(), "an alarm blames the network");
+    ensure!(logged("alarm link-broken raised")? == 0, "an alarm blames the network");
     Ok(())
 }

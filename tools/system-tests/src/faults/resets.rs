@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use base::rng::SplitMix;
-use harness::is_timed;
 
 use crate::cluster::links::LinkMode;
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
@@ -19,10 +18,17 @@ const RESET_EVERY: Duration = Duration::from_millis(30);
 
 pub(super) fn resets(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "resets", true)?.steady();
+    cluster.start_all()?;
+    let former = cluster.leader()?;
+    cluster.links()?.set_around(former, LinkMode::Closed);
+    cluster.leader_of(&Cluster::others(former))?;
+    cluster.without_election("the return of a closed leader", |cluster| {
+        cluster.links().map(|links| links.set_all(LinkMode::Open))
+    })?;
     let samples = Samples::default();
     run.under_load(&mut cluster, |cluster, shared| {
         single_resets(cluster, shared, run.rounds(50, 1_000), &mut run.rng())?;
-        cluster.end_steady()?;
+        cluster.restart_all()?;
         let turns = if run.quick { 1 } else { 20 };
         samples.of_leaders_during(&cluster.addrs(), || {
             (0..turns).try_for_each(|_| closed_leader(cluster, shared, &samples))
@@ -52,6 +58,7 @@ fn single_resets(cluster: &Cluster, shared: &Shared, count: u32, rng: &mut Split
 
 /// Closes the leader's connections and refuses new ones, as a firewall does.
 fn closed_leader(cluster: &Cluster, shared: &Shared, samples: &Samples) -> Result<()> {
+    let term = cluster.term()?;
     let leader = samples.claiming_leader(cluster, &[0, 1, 2])?;
     let mut watch = Watch::begin(shared);
     let closed = Instant::now();
@@ -64,10 +71,7 @@ fn closed_leader(cluster: &Cluster, shared: &Shared, samples: &Samples) -> Resul
     samples.judge_succession(leader, next, closed)?;
     cluster.links()?.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
-    // In other runs, a stall can let the former leader win another election.
-    if is_timed() {
-        samples.judge_succession(leader, next, closed)?;
-    }
+    samples.judge_return(cluster, term, [leader, next], closed)?;
     println!("closed the connections of {}: {} leads after {} ms", NAMES[leader], NAMES[next], elected.as_millis());
     Ok(())
 }

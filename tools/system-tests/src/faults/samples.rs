@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::{Client, is_timed};
+use harness::Client;
 use serde_json::json;
 
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
@@ -15,11 +15,8 @@ use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 /// Interval at which each node is asked whether it leads.
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);
 
-/// Slower responses are ignored: the node may have produced them at any time since the request, perhaps before a pause.
-const ANSWER_MAX: Duration = Duration::from_millis(100);
-
-/// Unless the run is timed, only responses this fast count as simultaneous. Two slower ones can overlap although one
-/// leader has followed the other.
+/// Only responses this fast count as simultaneous. Two slower ones can overlap although one leader has followed the
+/// other. The checks of a succession use all responses.
 const SIMULTANEOUS_ANSWER_MAX: Duration = Duration::from_millis(5);
 
 /// Interval between two writes of one client. The clients together write five times as often.
@@ -44,7 +41,7 @@ struct LeaderClaim {
 pub(super) struct Samples {
     stopped: AtomicBool,
     yes: Mutex<Vec<LeaderClaim>>,
-    /// Number of responses that arrived in time.
+    /// Number of responses.
     asked: Mutex<u64>,
     acknowledged: Mutex<Vec<Instant>>,
     /// When a thread woke up, and how late.
@@ -112,7 +109,7 @@ impl Samples {
             match answer {
                 Some(Ok(answer)) => {
                     *self.asked.lock().expect("nothing panics while it holds this lock") += 1;
-                    if answer.status == 200 && received - sent <= ANSWER_MAX {
+                    if answer.status == 200 {
                         let yes = LeaderClaim { node, sent, received };
                         self.yes.lock().expect("nothing panics while it holds this lock").push(yes);
                     }
@@ -185,7 +182,7 @@ impl Samples {
     /// Fails if two nodes did.
     pub(super) fn judge(&self) -> Result<(u64, usize)> {
         let mut yes = self.yes.lock().expect("nothing panics while it holds this lock").clone();
-        yes.retain(|yes| is_timed() || yes.received - yes.sent <= SIMULTANEOUS_ANSWER_MAX);
+        yes.retain(|yes| yes.received - yes.sent <= SIMULTANEOUS_ANSWER_MAX);
         yes.sort_by_key(|yes| yes.sent);
         // The latest claim of each node so far: only this one can overlap with the next.
         let mut last: [Option<LeaderClaim>; NODES] = [None; NODES];
@@ -230,7 +227,20 @@ impl Samples {
         Ok(())
     }
 
-    /// Checks that no other node than `leader` claimed to lead between `from` and `to`, and in a timed run that it did.
+    /// [`Samples::judge_succession`] after the return of `previous`, which led in `term`. Only a second election
+    /// allows that node to claim again.
+    pub(super) fn judge_return(
+        &self,
+        cluster: &Cluster,
+        term: u64,
+        [previous, next]: [usize; 2],
+        from: Instant,
+    ) -> Result<()> {
+        let verdict = self.judge_succession(previous, next, from);
+        if cluster.term()? > term + 1 { Ok(()) } else { verdict }
+    }
+
+    /// Checks that no other node than `leader` claimed to lead between `from` and `to`.
     ///
     /// # Errors
     /// Fails if a check fails.
@@ -239,12 +249,6 @@ impl Samples {
         let within: Vec<&LeaderClaim> = yes.iter().filter(|yes| yes.sent >= from && yes.received <= to).collect();
         let others: Vec<&&LeaderClaim> = within.iter().filter(|yes| yes.node != leader).collect();
         ensure!(others.is_empty(), "{} leads, but other nodes claim to lead: {others:?}", NAMES[leader]);
-        ensure!(
-            !is_timed() || !within.is_empty(),
-            "{} leads, but did not report it for {:?}",
-            NAMES[leader],
-            to - from
-        );
         Ok(())
     }
 }

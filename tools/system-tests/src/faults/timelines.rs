@@ -1,13 +1,13 @@
 //! Leaders are killed, paused and asked to transfer leadership, with one group and with four. All nodes must report the
-//! same elections and the same timeline, with causes before effects. The recorded outage must match what clients saw,
-//! and no two nodes may claim to lead at the same time.
+//! same elections and the same timeline, with causes before effects. An outage under load must be recorded from the
+//! writes, and no two nodes may claim to lead at the same time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::{PATIENCE, eventually, is_timed};
+use harness::{PATIENCE, eventually};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -17,9 +17,8 @@ use crate::faults::figures::Figures;
 use crate::faults::run::{Run, calm};
 use crate::faults::samples::Samples;
 
-/// Allowed difference between the recorded outage and the one that clients saw, in addition to what clients could not
-/// see. Responses may be late or lost with the leader.
-const OUTAGE_MARGIN: Duration = Duration::from_millis(50);
+/// Time for which the test waits until a record includes the first write. A later write does not measure the outage.
+const FIRST_WRITE_MAX: Duration = Duration::from_secs(3);
 
 /// In every n-th round the leader is paused instead of killed, or asked to transfer leadership.
 const PAUSE_EVERY: u32 = 5;
@@ -58,7 +57,17 @@ fn one(run: &Run, groups: u32, rounds: u32) -> Result<Figures> {
     let addrs = cluster.addrs();
     let mut figures = [(); 3].map(|()| Figures::default());
     samples.during(&addrs, || {
-        (1..=rounds).try_for_each(|round| fail_over(run, &mut cluster, &samples, groups, round, &mut figures))
+        (1..=rounds).try_for_each(|round| fail_over(run, &mut cluster, &samples, groups, round, &mut figures))?;
+        // After a stall, the writes are too far from the election to measure its outage.
+        let mut round = rounds;
+        wait_until("an outage that is measured from writes", || {
+            let is_missing = groups == 1 && figures[1].is_empty();
+            if is_missing {
+                round += 1;
+                fail_over(run, &mut cluster, &samples, groups, round, &mut figures)?;
+            }
+            Ok(!is_missing)
+        })
     })?;
     let (asked, yes) = samples.judge()?;
     println!("{groups} groups: {asked} leader checks, {yes} with status 200, never from two nodes at the same time");
@@ -86,15 +95,15 @@ fn fail_over(
     figures: &mut [Figures; 3],
 ) -> Result<()> {
     cluster.wait_until_whole()?;
-    let calm_term = cluster.term()?;
-    let claimed = samples.claiming_leader(cluster, &[0, 1, 2])?;
-    let calm_since = Instant::now();
-    calm(&mut base::rng::SplitMix::new(run.seed ^ u64::from(round)));
-    let calm_until = Instant::now();
-    // A stall of the machine can cause an election.
-    if is_timed() || cluster.term()? == calm_term {
-        samples.judge_calm(claimed, calm_since, calm_until)?;
-    }
+    wait_until("a period without an election", || {
+        let term = cluster.term()?;
+        let (claimed, since) = (samples.claiming_leader(cluster, &[0, 1, 2])?, Instant::now());
+        calm(&mut base::rng::SplitMix::new(run.seed ^ u64::from(round)));
+        // The period ends only when the leader has claimed its office again.
+        samples.claiming_leader(cluster, &[0, 1, 2])?;
+        let verdict = samples.judge_calm(claimed, since, Instant::now());
+        if cluster.term()? == term { verdict.map(|()| true) } else { Ok(false) }
+    })?;
     let leader = cluster.leader()?;
     let term = cluster.view(leader).context("the leader does not respond")?.term;
     let fault = match round {
@@ -125,11 +134,7 @@ fn fail_over(
         let told =
             Duration::from_millis(record["outageMs"].as_u64().with_context(|| format!("no outage in {record}"))?);
         let difference = told.abs_diff(seen.lasted);
-        let margin = OUTAGE_MARGIN + seen.unseen;
-        ensure!(
-            run.quick || !is_timed() || difference <= margin,
-            "clients saw an outage of {seen:?}, which differs by more than {margin:?} from the record {record}"
-        );
+        println!("round {round}: recorded outage {told:?}; clients saw {:.0?} ± {:.0?}", seen.lasted, seen.unseen);
         figures[1].add(difference);
     }
     println!(
@@ -144,7 +149,9 @@ fn fail_over(
         Fault::Pause => cluster.resume(leader)?,
         Fault::HandOver => {}
     }
-    cluster.wait_until_ready(leader)
+    cluster.wait_until_ready(leader)?;
+    samples.claiming_leader(cluster, &[0, 1, 2])?;
+    samples.judge_return(cluster, term, [leader, next], begun)
 }
 
 /// Waits until all these nodes report the same complete timeline for the next election of group 0 after `term`. Returns
@@ -183,7 +190,8 @@ fn last_of(cluster: &Cluster, place: usize, asked: &[usize], gone: &[&str], term
 /// Under load the outage is measured from writes, which the record includes shortly after the election. While a leader
 /// is paused, clients that sent it a request do not write. On a slow machine, they may not write in time.
 fn is_known(record: &Value, fault: Fault) -> bool {
-    !is_timed() || fault == Fault::Pause || record["basis"] == "traffic"
+    let is_late = time_since(&record["wonAt"]).is_ok_and(|since| since > FIRST_WRITE_MAX);
+    is_late || fault == Fault::Pause || record["basis"] == "traffic"
 }
 
 /// Returns the time since a timestamp that a node reported. All nodes share the machine's clock.

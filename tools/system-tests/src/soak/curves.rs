@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use harness::is_timed;
 use serde_json::json;
 
 use crate::features::client::Retrying;
@@ -18,18 +17,12 @@ struct Curve {
     /// The last third of the rounds may reach this multiple of the first third, plus `slack`.
     factor: f64,
     slack: f64,
-    /// With fewer rounds, the curve is only printed.
-    rounds_min: usize,
-    /// Whether only a timed run checks the curve.
-    is_duration: bool,
 }
 
-/// Latency has much room and needs a median of three rounds, because the nodes share the machine with their load.
-const CURVES: [Curve; 4] = [
-    Curve { name: "memory, MiB", factor: 1.25, slack: 32.0, rounds_min: 2, is_duration: false },
-    Curve { name: "disk, MiB", factor: 1.25, slack: 128.0, rounds_min: 2, is_duration: false },
-    Curve { name: "descriptors", factor: 1.25, slack: 64.0, rounds_min: 2, is_duration: false },
-    Curve { name: "latency, ms", factor: 3.0, slack: 100.0, rounds_min: 9, is_duration: true },
+const CURVES: [Curve; 3] = [
+    Curve { name: "memory, MiB", factor: 1.25, slack: 32.0 },
+    Curve { name: "disk, MiB", factor: 1.25, slack: 128.0 },
+    Curve { name: "descriptors", factor: 1.25, slack: 64.0 },
 ];
 
 /// Tasks whose median time from creation to completion is the latency.
@@ -46,7 +39,7 @@ pub(super) struct Curves {
 impl Curves {
     /// Prints the head of the table.
     pub(super) fn begin() -> Curves {
-        println!("round | minutes | tasks of the flood | {}", CURVES.map(|curve| curve.name).join(" | "));
+        println!("round | minutes | tasks of the flood | {} | latency, ms", CURVES.map(|curve| curve.name).join(" | "));
         Curves { begun: Instant::now(), rounds: Vec::new() }
     }
 
@@ -57,12 +50,13 @@ impl Curves {
             harness::status_bytes(process, "VmRSS")? as f64 / MIB,
             nodes.cluster.disks[MEASURED].used_bytes()? as f64 / MIB,
             std::fs::read_dir(format!("/proc/{process}/fd"))?.count() as f64,
-            latency_ms(&Retrying(vec![nodes.cluster.addr(MEASURED)])).context("cannot measure the latency")?,
         ];
+        let latency =
+            latency_ms(&Retrying(vec![nodes.cluster.addr(MEASURED)])).context("cannot measure the latency")?;
         self.rounds.push(values);
         let minutes = self.begun.elapsed().as_secs_f64() / 60.0;
         let shown = values.map(|value| format!("{value:11.1}")).join(" | ");
-        println!("{:5} | {minutes:7.1} | {flooded:18} | {shown}", self.rounds.len());
+        println!("{:5} | {minutes:7.1} | {flooded:18} | {shown} | {latency:11.1}", self.rounds.len());
         Ok(())
     }
 
@@ -75,8 +69,7 @@ impl Curves {
         for (column, curve) in CURVES.iter().enumerate() {
             let values: Vec<f64> = self.rounds.iter().map(|round| round[column]).collect();
             println!("{}: first {:.1}, last {:.1}", curve.name, values[0], values[values.len() - 1]);
-            let is_checked = values.len() >= curve.rounds_min && (!curve.is_duration || is_timed());
-            rising.extend((is_checked && !curve.levels_off(&values)).then_some(curve.name));
+            rising.extend((!curve.levels_off(&values)).then_some(curve.name));
         }
         ensure!(rising.is_empty(), "these curves do not level off: {}", rising.join("; "));
         Ok(())

@@ -1,5 +1,5 @@
 //! Runs three nodes with capped memory and small disks in rounds, and checks that nothing is lost and that memory,
-//! disk, descriptors and latency level off.
+//! disk and descriptors level off.
 //!
 //! The SDKs produce and work all the time. Each round kills the leader and replaces a node while a backlog is on disk,
 //! and then floods the cluster until it refuses tasks. Between these events it uses every feature. One node is never

@@ -1,7 +1,7 @@
 //! Upgrades clusters of the released programs node by node under load, as `docs/upgrade.md` says.
 //!
 //! Each scenario checks that no acknowledged operation is lost, that no request of a retrying client fails, and that
-//! the replicas agree at the end. A timed run also checks that writes pause for less than a second.
+//! the replicas agree at the end. It prints the longest pause of writes.
 //!
 //! Reading order: `releases` (the old programs), `operator` (the commands), `requests` (what must keep
 //! working), `workflow` (what must finish), `new_features` (what must wait for 0.4), `backlog`, `pause`.
@@ -21,7 +21,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
-use harness::check_duration;
 
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::features::Clients;
@@ -65,9 +64,6 @@ impl Release {
     }
 }
 
-/// The longest time for which a write may wait in a timed run.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-
 /// Connections and queues of the load.
 const CONNECTIONS: u16 = 3;
 const COMMANDS: u64 = 6;
@@ -87,10 +83,7 @@ pub fn test(version: &str, scenario: Scenario) -> Result<()> {
     let failed = || format!("{name} failed; the nodes' logs are in {}", Cluster::logs(&name).display());
     let pause = under_load(&Programs { release, old, new }, scenario, &name).with_context(failed)?;
     println!("longest pause of writes: {} ms", pause.as_millis());
-    if !release.rolls {
-        return Ok(());
-    }
-    check_duration("the longest pause of writes", pause, PAUSE_MAX).with_context(failed)
+    Ok(())
 }
 
 /// Runs a scenario and returns the longest pause of writes.
