@@ -5,7 +5,7 @@
 //!
 //! Sometimes the state machine writes a checkpoint while operations continue, and restarts from the checkpoint and the
 //! later operations. `CODEQ_MODEL_SEED=<n>` changes the seed, `CODEQ_MODEL_CASES=<n>` the number of sequences. 400 of
-//! them have at least 100,000 operations; the nightly tier runs 4,000. A failing sequence is shrunk.
+//! them have at least 100,000 operations; `cargo xtask explore` runs 4,000. A failing sequence is shrunk.
 
 #[expect(dead_code, reason = "the other tests use all of it")]
 #[path = "it/support.rs"]
