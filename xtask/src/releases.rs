@@ -57,6 +57,7 @@ pub(crate) fn released_cargo(release: &Release, folder: &Path) -> Result<Command
                 format!("{}\n{}\n", old.replace(table(&old, header), ""), table(&new, header)),
             )?;
         }
+        command.args(["--config", "profile.dev.package.queue.opt-level=0"]);
         // Only intermediate files go there, each with a hash in its name.
         command.env("CARGO_BUILD_BUILD_DIR", target());
         // The wrapper is part of the hashes of the release's own crates, so they differ from this tree's.
