@@ -73,7 +73,9 @@ pub(crate) fn extract(commit: &str, folder: &Path) -> Result<PathBuf> {
 }
 
 fn compare(helm: &Helm, version: &str, old: &Path, new: &Path, values: &str) -> Result<()> {
-    let (old, new) = (helm.render_chart(old, values, &[])?, helm.render_chart(new, values, &["--is-upgrade"])?);
+    // Since 0.5.0, only an upgrade accepts an unknown key.
+    let render = |chart| helm.render_chart(chart, values, &["--is-upgrade"]);
+    let (old, new) = (render(old)?, render(new)?);
     check_references(&new)?;
     for object in &old {
         let is_same = |other: &&Value| other["kind"] == object["kind"] && other["metadata"] == object["metadata"];
