@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::ci::tiers::{Stage, Step};
+use crate::ci::tiers::{DIST, Stage, Step};
 use crate::passes::Pass;
 use crate::programs::target;
 use crate::repository::{as_its_user, root};
@@ -100,6 +100,7 @@ impl Runner {
         let attempt = || -> Result<(Outcome, u64)> {
             let name = format!("{}: {command}", self.tier);
             let pass = match self.inputs {
+                Some(_) if step.job == DIST => None,
                 Some(paths) => Some(Pass::of(&name, paths, self.program.as_deref())?),
                 None if step.inputs.is_empty() => None,
                 None => Some(Pass::of(&name, step.inputs, None)?),

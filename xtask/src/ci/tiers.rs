@@ -9,6 +9,9 @@ pub(crate) const TEST: &str = "cargo test --workspace";
 /// The job that builds the program for the steps after it.
 pub(super) const BUILD: &str = "build";
 
+/// The job that builds the packages of a release. It always runs, because other commands replace its files.
+pub(super) const DIST: &str = "dist";
+
 /// One shell command of a job.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct Step {
@@ -143,8 +146,8 @@ pub(super) const RELEASE: &[Stage] = &[
             step("packages", "cargo xtask image"),
             step("packages", "cargo xtask systemd"),
             step("packages", "cargo xtask kubernetes --only upgrade --only failures"),
-            step("dist", "cargo xtask dist --check"),
-            step("dist", "dpkg-deb --fsys-tarfile target/dist/*.deb | tar -xO ./usr/bin/codeq | cmp - \"$CODEQ\""),
+            step(DIST, "cargo xtask dist --check"),
+            step(DIST, "dpkg-deb --fsys-tarfile target/dist/*.deb | tar -xO ./usr/bin/codeq | cmp - \"$CODEQ\""),
         ],
         &[
             ALERT_RULES,
