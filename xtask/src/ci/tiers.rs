@@ -81,7 +81,7 @@ pub(super) const CI: &[Stage] = &[
         &[TESTS],
         &[step("releases", "nice -n 19 cargo xtask surface"), step("releases", "nice -n 19 cargo xtask semver")],
     ]),
-    Stage::Lanes(&[CLUSTERS, DEPLOYMENT, &[step("simulator", "nice -n 19 cargo xtask determinism")]]),
+    Stage::Lanes(&[CLUSTERS, DEPLOYMENT]),
     // Beside the load of the clusters, the servers of these tests would answer too late.
     Stage::Lanes(&[&[step("sdks", "cargo xtask sdks --skip-unchanged")], COMPUTATIONS]),
 ];
@@ -118,6 +118,7 @@ const COMPUTATIONS: &[Step] = &[
     step("simulator", "nice -n 19 cargo xtask sim --regress"),
     step("cross", "nice -n 19 cargo xtask cross --quick"),
     step("simulator", "CODEQ_SCENARIOS=.txt nice -n 19 cargo test --profile checked -p sim --test scenarios"),
+    step("simulator", "nice -n 19 cargo xtask determinism"),
     step("simulator", "nice -n 19 cargo xtask sim --seed 1000 --seeds 40 --go-on"),
 ];
 
