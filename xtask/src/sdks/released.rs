@@ -189,7 +189,7 @@ pub(super) const PYTHON: Released = Released {
             release/sdks/python",
         subject: "env PYTHONPATH=packages python3 release/sdks/python/conformance.py",
         tests: r#"export PYTHONPATH=$PWD/packages CHECKOUT=$PWD/release; tools=$PWD/../python; cd release/sdks/python
-            "$tools/venv/bin/pytest"; "$tools/django/bin/pytest" tests/test_django*.py"#,
+            "$tools/venv/bin/pytest"; PYTHONPATH=$PWD/src "$tools/django/bin/pytest" tests/test_django*.py"#,
     },
     surface: Some("../python/venv/bin/python \"$SDK/surface.py\" release/sdks/python/src"),
 };
