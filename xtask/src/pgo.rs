@@ -1,4 +1,4 @@
-//! `cargo xtask pgo`: builds the program with profile-guided optimisation, for the packages.
+//! `cargo xtask pgo`: builds the program with profile-guided optimisation.
 //!
 //! An instrumented program runs the workloads of `codeq bench` on three nodes. The second build lays out and inlines
 //! its code by the counts of that run.

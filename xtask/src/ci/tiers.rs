@@ -162,7 +162,7 @@ pub(super) const RELEASE: &[Stage] = &[
 ];
 
 /// What `explore` runs on an idle machine: whatever can fail without a commit, and the longest forms of the tests. Each
-/// has the minutes that it takes on two cores, roughly and without the first build. `$SEED` is new each time.
+/// has an estimate of its minutes on two cores, without the first build. `$SEED` is new each time.
 pub(super) const SEARCHES: &[(u64, Step)] = &[
     (5, step("seeds", "cargo xtask sim --seed $SEED --minutes 5 --go-on")),
     (60, step("seeds", "cargo xtask sim --seed $SEED --minutes 60 --go-on --covered")),

@@ -106,8 +106,9 @@ macro_rules! rust_pairing {
                 cp -r release/crates/client/tests/it examples/$name/tests
                 touch examples/$name/tests/it/shapes.rs
                 cp -r crates/testserver/src examples/$name
-                printf '%s\n' {base,bytes,config,harness,http-body-util,hyper,hyper-util,server,tempfile}.workspace=true \
-                    codeq.workspace=true 'anyhow="1"' '[lib]' 'name="codeq_testserver"' >> examples/$name/Cargo.toml
+                printf '%s\n' {base,bytes,codeq,config,harness,server,tempfile}.workspace=true \
+                    {http-body-util,hyper,hyper-util}.workspace=true \
+                    'anyhow="1"' '[lib]' 'name="codeq_testserver"' >> examples/$name/Cargo.toml
                 cargo test --package $name --test it --target-dir "$BUILT""#
             ),
         }

@@ -82,7 +82,7 @@ fn who_has_hardly_any_room_leads_nothing() {
     let mut nodes: Vec<Option<Codeq>> = three.start_all().into_iter().map(Some).collect();
     restart(&three, &mut nodes, 1, &["--disk-low", "0", "--disk-critical", ALWAYS]);
     let leader = |place: usize| ask(&three.addr(place), "/cluster/leader", None).json()["name"].clone();
-    eventually("somebody else leads", || ["node-a", "node-c"].iter().any(|name| leader(0) == *name).then_some(()));
+    eventually("another node leads", || ["node-a", "node-c"].iter().any(|name| leader(0) == *name).then_some(()));
     nodes[1].as_mut().expect("it runs").wait_for("alarm space-critical raised");
     let transfer = run(&["leader", "transfer", "node-b", "--endpoints", &three.addr(0)], &[]);
     assert!(transfer.status == Some(1) && transfer.output.contains("did not take over"), "{transfer:?}");
