@@ -8,6 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use harness::printed;
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::statvfs::statvfs;
 
 /// Bytes per write.
@@ -23,11 +24,13 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Creates a file system of `bytes` bytes and mounts it at `folder`.
+    /// Creates a file system of `bytes` bytes and mounts it at `folder`. It is visible only to this thread, and to the
+    /// threads and processes that it starts from now on.
     ///
     /// # Errors
     /// Fails if there is no space for the file, if `mkfs.ext4` is missing, or if this process may not mount.
     pub(crate) fn mount(folder: PathBuf, bytes: u64) -> Result<Disk> {
+        isolate_mounts()?;
         std::fs::create_dir_all(&folder)?;
         let image = folder.with_extension("img");
         File::create(&image)?.set_len(bytes)?;
@@ -116,6 +119,16 @@ impl Disk {
         printed(Command::new("umount").arg(&self.mounted_at))?;
         self.attach()
     }
+}
+
+/// Moves this thread into a new mount namespace.
+///
+/// A container that starts on this machine briefly holds a copy of each of the machine's mounts. Meanwhile, `umount`
+/// succeeds without closing the file system, and `mount` attaches the same one again, even if it is shut down.
+fn isolate_mounts() -> Result<()> {
+    unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace; this requires root")?;
+    // With systemd, new mounts would otherwise propagate back to the machine.
+    printed(Command::new("mount").args(["--make-rslave", "/"])).map(drop)
 }
 
 /// A frozen disk. Dropping it unfreezes the disk.
