@@ -8,7 +8,6 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use harness::printed;
-use nix::sched::{CloneFlags, unshare};
 use nix::sys::statvfs::statvfs;
 
 /// Bytes per write.
@@ -30,6 +29,7 @@ impl Disk {
     /// # Errors
     /// Fails if there is no space for the file, if `mkfs.ext4` is missing, or if this process may not mount.
     pub(crate) fn mount(folder: PathBuf, bytes: u64) -> Result<Disk> {
+        #[cfg(target_os = "linux")]
         isolate_mounts()?;
         std::fs::create_dir_all(&folder)?;
         let image = folder.with_extension("img");
@@ -125,7 +125,10 @@ impl Disk {
 ///
 /// A container that starts on this machine briefly holds a copy of each of the machine's mounts. Meanwhile, `umount`
 /// succeeds without closing the file system, and `mount` attaches the same one again, even if it is shut down.
+#[cfg(target_os = "linux")]
 fn isolate_mounts() -> Result<()> {
+    use nix::sched::{CloneFlags, unshare};
+
     unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace; this requires root")?;
     // With systemd, new mounts would otherwise propagate back to the machine.
     printed(Command::new("mount").args(["--make-rslave", "/"])).map(drop)
