@@ -29,7 +29,7 @@ use crate::sdks::languages::{GUIDES, Sdk};
 /// The name and the shell commands of a step.
 pub(super) type Step = (&'static str, &'static str);
 
-/// These steps get a lower priority, so that the servers of other steps answer in time.
+/// These steps get the lowest priority, so that the servers of other steps answer in time.
 const WITHOUT_SERVERS: [&str; 6] = ["build", "install", "lint", "package", "surface", "tools"];
 
 /// Time limit of a step, in seconds.
@@ -95,12 +95,22 @@ impl Site<'_> {
         Ok(last)
     }
 
+    /// Returns the niceness of a step. All tests of a suite share one server, which therefore has priority over them:
+    /// among the processes of three suites, it would not answer a large request within the time limit of a client.
+    fn niceness(&self, step: &str) -> &'static str {
+        match self.measured {
+            0 if WITHOUT_SERVERS.contains(&step) => "14",
+            0 => "8",
+            _ => "0",
+        }
+    }
+
     /// Returns the command that runs the script of a step.
     fn shell(&self, place: &Place<'_>, (name, script): Step) -> Result<Command> {
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = as_its_user(Command::new("timeout"));
         command
-            .args(["--kill-after=5", STEP_MAX, "nice", "-n", if WITHOUT_SERVERS.contains(&name) { "7" } else { "0" }])
+            .args(["--kill-after=5", STEP_MAX, "nice", "-n", self.niceness(name)])
             .args(["bash", "-euo", "pipefail", "-c", script])
             .current_dir(&place.folder)
             .env("PATH", format!("{}:{path}", self.folder.join("bin").display()))
