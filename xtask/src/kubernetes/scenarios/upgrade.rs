@@ -24,8 +24,10 @@ pub(super) fn run(operator: &Operator) -> Result<()> {
     operator.run(SECRET)?;
     operator.run("sed -i /^guard/d values.yaml")?;
     let chart = chart::extract(LATEST.commit, &operator.path("released"))?;
-    operator
-        .run(&format!("helm install queue {} --values values.yaml --set replicaCount=5 --wait", chart.display()))?;
+    // The chart refuses an unknown value only in a new installation.
+    for (verb, unknown) in [("install", ""), ("upgrade", "--set replicaCount=5")] {
+        operator.run(&format!("helm {verb} queue {} --values values.yaml {unknown} --wait", chart.display()))?;
+    }
     operator.wait_for_service()?;
     runs_version(operator, LATEST.version)?;
     // An upgrade with the old values needs no rights beyond the namespace.
