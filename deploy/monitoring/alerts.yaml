@@ -68,12 +68,12 @@ groups:
         annotations:
           summary: "the latest automatic backup is older than two intervals: look for backup.failed in the leader's log"
       - alert: CodeqDataDamaged
-        expr: max by (job) (codeq_alarms{kind="data-damaged"}) > 0
+        expr: max by (job) (codeq_alarms{kind=~"data-damaged|replicas-differ"}) > 0
         labels: { severity: critical }
         annotations:
           summary: "a member has damaged data: find it with `codeq status`, and follow docs/operate/failures.md#data-is-damaged"
       - alert: CodeqMemberIll
-        expr: max by (job, kind) (codeq_alarms{kind=~"disk-hung|slow-storage|log-incomplete|link-broken|clock-skew|output-blocked|duty-failed"}) > 0
+        expr: max by (job, kind) (codeq_alarms{kind=~"disk-hung|node-stalling|slow-storage|log-incomplete|link-broken|clock-skew|output-blocked|duty-failed"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:

@@ -78,7 +78,8 @@ fn alarms_have_the_kinds_of_the_release() {
     });
     let later = ["data-damaged", "memory-low", "memory-critical"];
     let latest = ["disk-hung", "log-incomplete", "cluster-time", "link-broken", "duty-failed", "output-blocked"];
-    assert_eq!(Vec::from_iter(cluster::alarm_names()), [&names[..], &later, &latest].concat());
+    let unreleased = ["node-stalling", "replicas-differ"];
+    assert_eq!(Vec::from_iter(cluster::alarm_names()), [&names[..], &later, &latest, &unreleased].concat());
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Keeps the reserves of accepted tasks current, makes the shards conserve while there is pressure, and lets them
-//! page when a backlog grows.
+//! Keeps the reserves of accepted tasks current, makes the shards conserve while there is pressure, lets them page
+//! when a backlog grows, and gives them the rules of this version once all members have it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use cluster::Freshness;
 use observe::metrics::Metrics;
+use queue::FINE_SLICES_MAX;
 use queue::admission::ShardUsage;
+use queue::version::V0_6;
 use service::shards::Shards;
 use service::{operations, queries};
 
@@ -25,11 +27,13 @@ pub(super) struct PressureWatch {
     metrics: Arc<Metrics>,
     /// The last reading of each shard.
     usage: Vec<ShardUsage>,
+    has_warned_of_slices: bool,
 }
 
 impl PressureWatch {
     pub(super) fn new(shards: Shards, metrics: Arc<Metrics>) -> PressureWatch {
-        PressureWatch { usage: shards.all().map(|_| ShardUsage::default()).collect(), shards, metrics }
+        let usage = shards.all().map(|_| ShardUsage::default()).collect();
+        PressureWatch { usage, shards, metrics, has_warned_of_slices: false }
     }
 
     /// Returns whether the usage has changed.
@@ -53,6 +57,18 @@ impl PressureWatch {
         for shard in shards.led().filter(|shard| self.usage[usize::from(shard.0)].wants_paging) {
             // This is refused while a member is older.
             drop(shards.submit(shard, &operations::allow_paging()).await);
+        }
+        let is_upgraded = shards.node().behind(V0_6).is_none();
+        for shard in shards.led().filter(|shard| is_upgraded && self.usage[usize::from(shard.0)].has_old_rules) {
+            drop(shards.submit(shard, &operations::adopt_rules()).await);
+        }
+        let is_coarse = self.usage.iter().any(|usage| usage.slices >= FINE_SLICES_MAX);
+        if is_coarse && !std::mem::replace(&mut self.has_warned_of_slices, true) {
+            tracing::warn!(
+                event = "queue.retention.coarse",
+                "a shard has {FINE_SLICES_MAX} slices of ended tasks, so further tasks can be kept for twice their \
+                 retention time or idempotency window; use fewer different times in the policies of queues"
+            );
         }
         self.usage != before
     }

@@ -229,6 +229,18 @@ pub trait StateMachine: Sized + Send + 'static {
         Self::newest()
     }
 
+    /// Returns a version that the applied entries require of every member. A leader with other members proposes
+    /// the operations of [`StateMachine::before_unconfirmed_step`] and [`StateMachine::after_outage`] only up to it.
+    fn members_since(&self) -> (u32, u32) {
+        (0, 0)
+    }
+
+    /// Returns a hash that is the same on all members after the same entry, also after a restart. A member whose hash
+    /// differs from that of a majority is rebuilt. `None`: there is nothing to compare.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns a number for the originator of an operation, such as its tenant. If more operations wait than fit into
     /// the next entry, their originators take turns. Operations with the same number keep their order. 0 stands for the
     /// server itself.
@@ -246,17 +258,32 @@ pub trait StateMachine: Sized + Send + 'static {
     /// The bytes are not an outcome, or this version does not know its kind.
     fn decode_outcome(bytes: &[u8]) -> Result<Self::Outcome, Malformed>;
 
+    /// Appends to `operation` the operation that gives the shard the rules of this version. A leader without other
+    /// members proposes it before [`StateMachine::opening`]. Returns false if there is none.
+    fn upgrading(&self, operation: &mut Vec<u8>) -> bool {
+        let _ = operation;
+        false
+    }
+
     /// Appends to `operation` the operation that a new leader proposes first. Returns false if there is none.
     fn opening(&self, operation: &mut Vec<u8>) -> bool {
         let _ = operation;
         false
     }
 
-    /// Appends to `operation` the operation that a node without other members proposes before its schedule clock
-    /// makes a large `step`. The node's clock may be wrong, so the step should not cause deletions. Returns false if
-    /// there is no such operation.
+    /// Appends to `operation` the operation that a leader proposes before its schedule clock makes a large `step`
+    /// that nothing confirms. The date may be wrong, so the step should not cause deletions. Returns false if there is
+    /// no such operation.
     fn before_unconfirmed_step(&self, step: Millis, operation: &mut Vec<u8>) -> bool {
         let _ = (step, operation);
+        false
+    }
+
+    /// Appends to `operation` the operation that a leader proposes after the shard has stood still for `length`,
+    /// because its nodes were stopped or asleep. It must advance the schedule clock by that time. Returns false if there
+    /// is no such operation.
+    fn after_outage(&self, length: Millis, operation: &mut Vec<u8>) -> bool {
+        let _ = (length, operation);
         false
     }
 

@@ -11,7 +11,7 @@ use base::{Millis, Mono, ScheduleTime};
 use parking_lot::Mutex;
 use replica::Now;
 use tokio::time::error::Elapsed;
-use tokio::time::timeout;
+use tokio::time::{Interval, MissedTickBehavior, timeout};
 
 /// The clocks for a node's decisions: the machine's clocks plus an offset for tests. Clones share the offset.
 #[derive(Clone, Debug)]
@@ -29,14 +29,15 @@ impl RefUnwindSafe for Clock {}
 
 #[derive(Clone, Copy, Debug)]
 enum Source {
-    Machine { start: Instant },
+    Machine { start: Instant, start_with_sleep: Duration },
     Manual { wall_ms: u64 },
 }
 
 /// The machine's clocks; monotonic time starts now.
 impl Default for Clock {
     fn default() -> Clock {
-        Clock { source: Source::Machine { start: Instant::now() }, ahead: Arc::default(), sleepers: Arc::default() }
+        let source = Source::Machine { start: Instant::now(), start_with_sleep: system::time_with_sleep() };
+        Clock { source, ahead: Arc::default(), sleepers: Arc::default() }
     }
 }
 
@@ -69,10 +70,24 @@ impl Clock {
     pub(crate) fn now(&self) -> Now {
         let ahead = self.ahead.load(Ordering::Relaxed);
         let (mono, wall) = match self.source {
-            Source::Machine { start } => (start.elapsed().as_millis() as u64, machine_wall_ms()),
+            Source::Machine { start, .. } => (start.elapsed().as_millis() as u64, machine_wall_ms()),
             Source::Manual { wall_ms } => (0, wall_ms),
         };
-        Now { mono: Mono(mono + ahead), wall: ScheduleTime(wall + ahead) }
+        Now { mono: Mono(mono + ahead), wall: ScheduleTime(wall + ahead), slept: Millis(0) }
+    }
+
+    /// Like [`Clock::now`], with the time for which the machine has slept. All readings are of one moment.
+    pub(crate) fn now_with_sleep(&self) -> Now {
+        let Source::Machine { start, start_with_sleep } = self.source else { return self.now() };
+        let read = || {
+            let (before, now, awake) = (system::time_with_sleep(), self.now(), start.elapsed());
+            let slept = before.saturating_sub(start_with_sleep + awake);
+            (Now { slept: Millis(slept.as_millis() as u64), ..now }, system::time_with_sleep().saturating_sub(before))
+        };
+        match read() {
+            (now, took) if took < Duration::from_millis(1) => now,
+            _ => read().0,
+        }
     }
 
     /// Waits for `work` for `longest` of real time. On a manual clock, that much must also have passed on the clock.
@@ -92,6 +107,13 @@ impl Clock {
     pub(crate) fn wake_on_advance(&self) {
         self.sleepers.lock().push(std::thread::current());
     }
+}
+
+/// Returns a timer that fires once after a pause of the process, and not once for each period that it has missed.
+pub(crate) fn interval(period: Duration) -> Interval {
+    let mut timer = tokio::time::interval(period);
+    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    timer
 }
 
 fn machine_wall_ms() -> u64 {

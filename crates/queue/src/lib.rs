@@ -71,6 +71,7 @@ pub use format::{codec, fit, record, version};
 pub use machine::QueueMachine;
 pub use read::groups;
 pub use state::queue::QUEUES_MAX;
+pub use task::lifetime::FINE_SLICES_MAX;
 pub use task::paging::start::PAGING_HEAD;
 pub use types::backoff::{Backoff, BackoffPolicy};
 pub use types::id::{LeaseToken, TaskId, TaskKey};
@@ -216,6 +217,6 @@ pub mod listing {
 /// The conditions for the tasks of a list.
 pub mod search {
     pub use crate::read::coarse_fingerprint::fingerprint;
-    pub use crate::read::filter::{ALL_TENANTS, Filter};
+    pub use crate::read::filter::{ALL_TENANTS, Filter, RetainedBy};
     pub use crate::read::payload_filter::{PayloadField, PayloadFilter};
 }

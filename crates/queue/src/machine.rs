@@ -237,6 +237,16 @@ impl QueueMachine {
                 observers.batches.postpone_deletion(*by);
                 Ok(Outcome::Done)
             }
+            Op::AdoptRules => {
+                store.adopt_rules();
+                Ok(Outcome::Done)
+            }
+            Op::CountOutage(length) => {
+                let previous = store.clocks();
+                store.count_outage(*length);
+                schedules.begin_entry(previous, &mut store.context());
+                Ok(Outcome::Done)
+            }
             Op::ResetTime => {
                 store.reset_time();
                 observers.batches.on_time_reset(store.clocks().schedule);
@@ -433,7 +443,15 @@ impl StateMachine for QueueMachine {
     }
 
     fn checkpoints_since() -> (u32, u32) {
-        version::V0_5
+        version::V0_6
+    }
+
+    fn members_since(&self) -> (u32, u32) {
+        if self.store.has_adopted() { version::V0_6 } else { version::ALWAYS }
+    }
+
+    fn digest(&self) -> Option<u64> {
+        self.store.digest()
     }
 
     fn since(operation: &[u8]) -> (u32, u32) {
@@ -452,6 +470,13 @@ impl StateMachine for QueueMachine {
         outcome_codec::decode(bytes)
     }
 
+    fn upgrading(&self, operation: &mut Vec<u8>) -> bool {
+        if !self.store.has_adopted() {
+            codec::encode(&Op::AdoptRules, operation);
+        }
+        !self.store.has_adopted()
+    }
+
     fn opening(&self, operation: &mut Vec<u8>) -> bool {
         let differs = self.own_policy.is_some_and(|own| own != *self.store.policy());
         if let (true, Some(own)) = (differs, self.own_policy) {
@@ -466,6 +491,14 @@ impl StateMachine for QueueMachine {
             codec::encode(&Op::PostponeDeletion(step), operation);
         }
         keeps_something
+    }
+
+    fn after_outage(&self, length: Millis, operation: &mut Vec<u8>) -> bool {
+        let has_tasks = self.store.tasks().len() > 0;
+        if has_tasks {
+            codec::encode(&Op::CountOutage(length), operation);
+        }
+        has_tasks
     }
 
     fn resets_time(operation: &[u8]) -> bool {

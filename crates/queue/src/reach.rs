@@ -110,6 +110,8 @@ impl References<'_> {
             | Op::Configure(_)
             | Op::Conserve(_)
             | Op::AllowPaging { .. }
+            | Op::AdoptRules
+            | Op::CountOutage(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime
             | Op::PutValue(_)

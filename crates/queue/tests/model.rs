@@ -1413,6 +1413,9 @@ fn run_half(half: u8) {
                 world.is_upgraded = true;
                 world.apply(&Op::Batch(BatchOp::AdoptReruns), false)?;
             }
+            if place == upgrade.saturating_mul(2) {
+                world.apply(&Op::AdoptRules, false)?;
+            }
             world.run(step, *joined)?;
         }
         Ok(())

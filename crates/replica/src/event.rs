@@ -19,6 +19,8 @@ pub struct Now {
     pub mono: Mono,
     /// Wall time, which can jump.
     pub wall: ScheduleTime,
+    /// Total time for which the machine has slept. Monotonic time does not include it.
+    pub slept: Millis,
 }
 
 /// The client that gets a reply. The replica returns it with the reply, and only checks whether it is still connected.
@@ -356,7 +358,7 @@ pub enum Transition {
         /// start.
         last: Option<Mono>,
     },
-    /// The schedule clock has made a large step that no other member can confirm, so deletions are postponed.
+    /// The schedule clock has made a large step that nothing confirms, so deletions are postponed.
     Stepped {
         /// The group.
         shard: ShardId,

@@ -17,7 +17,8 @@
 //! `replies` encodes replies for other nodes. `restores` replaces all data with a backup. `replay` applies entries
 //! without a group. [`observations`] holds what a node knows about the fitness of members. `paging` holds entries
 //! and queries back until a `fetch` has read their rows from the checkpoint. A `step` lets another thread work for a
-//! shard, and `threads` divides the checkpoints among threads.
+//! shard, and `threads` divides the checkpoints among threads. `outages` explains steps of the clock, [`digests`]
+//! compares the states of the members, and `pacing` slows writes for a new one.
 
 pub mod admission;
 mod batch;
@@ -25,6 +26,7 @@ mod catch_up;
 mod config;
 mod cut;
 mod deadlines;
+pub mod digests;
 pub mod elections;
 pub mod event;
 mod fetch;
@@ -35,6 +37,8 @@ mod log;
 pub mod members;
 pub mod node;
 pub mod observations;
+mod outages;
+mod pacing;
 mod paging;
 mod reads;
 pub mod recall;

@@ -13,6 +13,7 @@ use storage::wal::Spare;
 
 use crate::config::ReplicaConfig;
 use crate::cut::OnCut;
+use crate::digests::{self, Digests};
 use crate::event::{Client, Event, Now};
 use crate::fetch::{FetchResult, FetchWatch};
 use crate::first_election::FirstElection;
@@ -22,7 +23,7 @@ use crate::members::{Member, Members};
 use crate::replica::{Replica, RestoreShard};
 use crate::runner::{Arrived, Installed, Jobs, OnSaved, OnShown, Runner, RunnerConfig};
 use crate::threads::ShardThreads;
-use crate::time::WallClocks;
+use crate::time::{OwnClock, WallClocks};
 use crate::triage::{Backlog, Condition, DiskHealth, Triage, Vitals};
 
 /// Maximum number of consensus messages that wait for a node. Further messages are dropped, as on an overloaded
@@ -79,8 +80,8 @@ pub enum NodeControl<S: StateMachine, C> {
     Arrived(Box<Arrived>),
     /// A member has sent its current record.
     Heard(Member),
-    /// A member's report has arrived at this time.
-    Reported(u64, Mono, Vitals),
+    /// A member's report has arrived at this time, with its [`Replica::digests`].
+    Reported(u64, Mono, Vitals, Vec<Digests>),
     /// A job of the log has ended after this time.
     Logged(Logged, Millis),
     /// Transfer the leadership of all groups, and avoid leading for this time.
@@ -138,6 +139,11 @@ pub struct Node<S: StateMachine, C> {
     /// One for each thread.
     fetches: Vec<FetchWatch>,
     clocks: WallClocks,
+    own_clock: OwnClock,
+    /// The last digests of each other member.
+    digests: BTreeMap<u64, Vec<Digests>>,
+    next_comparison: Mono,
+    has_news: bool,
 }
 
 impl<S: StateMachine, C: Client> Node<S, C> {
@@ -189,7 +195,26 @@ impl<S: StateMachine, C: Client> Node<S, C> {
             threads: config.runner.threads,
             fetches: (0..config.runner.threads.count()).map(|_| FetchWatch::default()).collect(),
             clocks,
+            own_clock: OwnClock::new(now),
+            digests: BTreeMap::new(),
+            next_comparison: now.mono,
+            has_news: false,
         })
+    }
+
+    /// Begins a turn, before any input.
+    pub fn read_clock(&mut self, now: Now) {
+        if let Some(slept) = self.own_clock.step(now) {
+            self.runner.replica.on_clock_step(now, slept);
+            self.runner.replica.agree(now, &self.clocks);
+            (self.has_news, self.next_tick) = (true, now.mono);
+        }
+    }
+
+    /// Returns whether the other members need a report now, because the clock has stepped or the states differ. Call
+    /// it after each tick.
+    pub fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
     }
 
     /// Returns the length of a tick of consensus time.
@@ -208,6 +233,14 @@ impl<S: StateMachine, C: Client> Node<S, C> {
         self.next_tick = now.mono + self.tick;
         let Runner { replica, effects, log, .. } = &mut self.runner;
         replica.agree(now, &self.clocks);
+        replica.pace(now);
+        // This node may have reached the entries of a report only now.
+        if now.mono >= self.next_comparison {
+            self.next_comparison = now.mono + digests::INTERVAL;
+            self.digests.retain(|member, _| condition.present.contains(member));
+            replica.compare(&self.digests);
+            self.has_news |= replica.differences().next().is_some();
+        }
         let (ticks, bytes) = log.tick();
         let steps = |thread| replica.fetch_steps(|shard| self.threads.of(shard) == thread);
         let fetches = self.fetches.iter_mut().enumerate().map(|(thread, watch)| watch.tick(steps(thread)));
@@ -244,7 +277,12 @@ impl<S: StateMachine, C: Client> Node<S, C> {
             NodeControl::Event(event) => self.runner.on_event(now, event),
             NodeControl::Arrived(arrived) => self.runner.on_arrived(now, arrived),
             NodeControl::Heard(member) => self.leadership.heard(member),
-            NodeControl::Reported(member, at, vitals) => {
+            NodeControl::Reported(member, at, vitals, digests) => {
+                let replica = &mut self.runner.replica;
+                let differences = replica.differences().count();
+                self.digests.insert(member, digests);
+                replica.compare(&self.digests);
+                self.has_news |= replica.differences().count() > differences;
                 self.triage.on_report(member, vitals);
                 self.clocks.on_report(member, at, vitals.wall);
                 self.runner.replica.agree(now, &self.clocks);

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::log::HardState;
 use base::machine::StateMachine;
 use base::rows::Unreadable;
-use base::{Index, Mono, ShardId, Term};
+use base::{Index, Millis, Mono, ShardId, Term};
 use consensus::{Configuration, Group, GroupConfig, LostLog, Message, Progress, Restored};
 
 use crate::config::ReplicaConfig;
+use crate::digests::{Comparison, Digests};
 use crate::event::{AfterSync, Client, Effects, Event, Now, ShardStatus};
 use crate::fetch::FetchResult;
 use crate::members::{Members, encode_note};
@@ -229,9 +230,9 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         watched().any(|paging| paging.is_fetching()).then(|| watched().map(|paging| paging.steps()).sum())
     }
 
-    /// Returns whether the next entry of a shard needs rows that cannot be read.
+    /// Returns whether a shard cannot serve, because of unreadable rows or a wrong state.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.shards.values().any(|shard| shard.paging.is_blocked())
+        self.shards.values().any(|shard| shard.is_blocked())
     }
 
     /// Releases the effects of `after_sync` once all their writes are durable. Returns the messages that can be sent.
@@ -280,6 +281,41 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     /// Follows the clocks of the voters. Call it with every tick and every report.
     pub(crate) fn agree(&mut self, now: Now, clocks: &WallClocks) {
         self.shards.values_mut().for_each(|shard| shard.agree(now, clocks));
+    }
+
+    /// Records a step of this node's wall clock, of which the machine has `slept` some or nothing.
+    pub(crate) fn on_clock_step(&mut self, now: Now, slept: Millis) {
+        self.shards.values_mut().for_each(|shard| shard.outages.on_step(now.mono, slept));
+    }
+
+    /// Returns the latest digests of all shards, in their order.
+    pub fn digests(&self) -> Vec<Digests> {
+        self.shards.values().map(|shard| shard.digests()).collect()
+    }
+
+    /// Compares all shards with the last [`Replica::digests`] of other members.
+    pub(crate) fn compare(&mut self, reported: &BTreeMap<u64, Vec<Digests>>) {
+        for (place, shard) in self.shards.values_mut().enumerate() {
+            shard.compare(|member| reported.get(&member)?.get(place));
+        }
+    }
+
+    /// Returns the shards in which some members differ.
+    pub fn differences(&self) -> impl Iterator<Item = (ShardId, Comparison)> {
+        let all = self.shards.iter().map(|(id, shard)| (*id, shard.comparison()));
+        all.filter(|(_, comparison)| *comparison != Comparison::Equal)
+    }
+
+    /// Slows the shards in which a new member cannot catch up. Call it with every tick.
+    pub(crate) fn pace(&mut self, now: Now) {
+        let records = self.members(RECORDS);
+        let staying: Vec<u64> = records.iter().map(|member| member.id).filter(|id| records.is_demoted(*id)).collect();
+        self.shards.values_mut().for_each(|shard| shard.pace(now.mono, |id| !staying.contains(&id)));
+    }
+
+    /// Returns a new member for which the writes of a shard wait.
+    pub fn awaited_member(&self) -> Option<u64> {
+        self.shards.values().find_map(|shard| shard.pacing.awaited())
     }
 
     /// Returns the time on which the voters of group 0 agree.

@@ -1,6 +1,6 @@
 //! One shard of a replica: a Raft group, a state machine, and the requests between them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use base::channel::Channels;
 use base::codec::{Reader, Write as _};
@@ -21,12 +21,15 @@ use crate::batch::{Batch, Operations, Pending, Refusals, Retry, operations, put_
 use crate::catch_up::{CatchUp, Followers, PROBE_INTERVAL};
 use crate::config::ReplicaConfig;
 use crate::deadlines::{Clocks, next_proposal};
+use crate::digests::{Comparison, DigestLog, Digests, compare};
 use crate::elections::Election;
 use crate::event::{
     Client, Effects, Freshness, Install, MustSync, Now, Reply, ShardStatus, Swap, Transition, Unavailable, Wait, Write,
 };
 use crate::fetch::FetchResult;
 use crate::members::{Members, decode_note};
+use crate::outages::Outages;
+use crate::pacing::{self, Pacing};
 use crate::paging::Paging;
 use crate::reads::{Late, Reads};
 use crate::restores::{RestoreStep, Restores};
@@ -37,9 +40,6 @@ use crate::waiters::{WaitTarget, Waiter, Waiters};
 use crate::writes::in_order;
 
 const IS_LOADED: &str = "a shard uses no state while it loads another one";
-
-/// Longest step of the schedule clock that a node without other members makes without postponing deletions.
-const UNCONFIRMED_STEP_MAX: Millis = Millis(3_600_000);
 
 /// A committed entry that this build cannot apply. The node must stop, because its state would differ from that of the
 /// other members.
@@ -145,6 +145,10 @@ pub(crate) struct Shard<S: StateMachine, C> {
     catch_up: CatchUp,
     followers: Followers,
     agreement: Agreement,
+    pub(crate) outages: Outages,
+    digests: DigestLog,
+    comparison: Comparison,
+    pub(crate) pacing: Pacing,
     /// Set while this node leads and accepts writes.
     stamper: Option<Stamper>,
     /// The machine's opening operation is not proposed yet, in this term or since a restore.
@@ -215,6 +219,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             catch_up: CatchUp::default(),
             followers: Followers::default(),
             agreement: Agreement::default(),
+            outages: Outages::default(),
+            digests: DigestLog::default(),
+            comparison: Comparison::Equal,
+            pacing: Pacing::default(),
             stamper: None,
             must_open: false,
             status,
@@ -264,9 +272,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let was_settled = self.agreement.is_settled();
         self.agreement.update(now, self.config.id, &self.members.configuration.voters, clocks);
         let agreed = self.agreed(now);
-        // The term began with the time of a majority that included a slow clock.
-        if let Some(stamper) = self.stamper.as_mut().filter(|_| !was_settled && self.agreement.is_settled()) {
-            stamper.step_forward(agreed);
+        self.outages.weigh(now, self.agreement);
+        if let Some(stamper) = self.stamper.as_mut().filter(|_| self.agreement.is_settled()) {
+            // Otherwise the term began with the time of a majority that included a slow clock.
+            stamper.step_forward(agreed, |lag| if was_settled { self.outages.step(lag) } else { lag });
         }
     }
 
@@ -366,8 +375,41 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.machine.as_ref().is_some_and(S::is_save_overdue)
     }
 
+    /// Returns whether this replica cannot serve: its next entry needs unreadable rows, or its state is wrong.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.paging.is_blocked() || self.is_outvoted()
+    }
+
+    fn is_outvoted(&self) -> bool {
+        matches!(self.comparison, Comparison::Outvoted { .. })
+    }
+
+    pub(crate) fn digests(&self) -> Digests {
+        self.digests.with_last(self.applied, self.machine.as_ref().and_then(S::digest))
+    }
+
+    pub(crate) fn comparison(&self) -> Comparison {
+        self.comparison
+    }
+
+    /// Compares the state with that of the other members.
+    pub(crate) fn compare<'a>(&mut self, of: impl Fn(u64) -> Option<&'a Digests>) {
+        if !self.is_outvoted() {
+            let group = &self.members.configuration;
+            let others: BTreeMap<_, _> = group.members().into_iter().filter_map(|id| Some((id, of(id)?))).collect();
+            self.comparison = compare(self.config.id, &self.digests(), &others, group);
+        }
+    }
+
+    /// Follows the new members. `will_vote` is false for one that stays a learner.
+    pub(crate) fn pace(&mut self, now: Mono, will_vote: impl Fn(u64) -> bool) {
+        let mut members = self.group.progress();
+        members.retain(|member| will_vote(member.id));
+        self.pacing.tick(now, self.group.status().last, &members);
+    }
+
     pub(crate) fn is_behind(&self) -> bool {
-        self.catch_up.is_behind() || self.installing.is_some() || self.paging.is_blocked()
+        self.catch_up.is_behind() || self.installing.is_some() || self.is_blocked()
     }
 
     pub(crate) fn followers_behind(&mut self, now: Mono) -> Vec<u64> {
@@ -489,7 +531,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Returns whether this node leads, has committed an entry of its term, is not transferring its leadership, and
     /// can apply entries.
     fn takes_writes(&self) -> bool {
-        self.stamper.is_some() && !self.group.is_transferring() && !self.paging.is_blocked()
+        self.stamper.is_some() && !self.group.is_transferring() && !self.is_blocked()
     }
 
     /// Proposes a change of members, with a note in the format of [`decode_note`]. Only one change can be in progress:
@@ -627,7 +669,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let is_answer = matches!(reply, UnconfirmedReply::Answer(_));
         if is_alone && !is_overtaken() {
             self.settle(now, reply, fx);
-        } else if is_answer && (self.paging.is_blocked() || self.gets_no_entries()) {
+        } else if is_answer && (self.is_blocked() || self.gets_no_entries()) {
             refuse(fx, reply.into_client(), Unavailable::TooStale);
         } else if self.status.role == Role::Leader || is_answer {
             self.reads.gather(now.mono + self.config.leader_wait, reply);
@@ -638,6 +680,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     fn settle(&mut self, now: Now, reply: UnconfirmedReply<S, C>, fx: &mut Effects<S, C>) {
         match reply {
+            _ if self.is_outvoted() => refuse(fx, reply.into_client(), Unavailable::TooStale),
             // Entries that were applied since may have added work.
             UnconfirmedReply::Nothing(position, outcomes, client) => {
                 fx.replies.push((client, Reply::Applied { position, outcomes }));
@@ -770,7 +813,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     fn next_proposal(&mut self, now: Now) -> Option<Mono> {
         // A tick notices the end of a transfer.
-        if self.is_swapping() || self.group.is_transferring() || self.paging.is_blocked() {
+        if !self.may_stamp() || self.group.is_transferring() || self.is_blocked() {
             return None;
         }
         let agreed = self.agreed(now);
@@ -781,6 +824,15 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let is_member = || self.members.configuration.members().contains(&self.status.leader);
         next_proposal(self.machine.as_ref()?.next_due(), &clocks, now.mono)
             .filter(|moment| *moment > now.mono || is_member())
+    }
+
+    fn may_stamp(&self) -> bool {
+        self.stamper.is_some() && !self.is_swapping() && !self.outages.is_in_doubt
+    }
+
+    /// Returns the steps of this leader's schedule clock that no entry has yet.
+    fn stepped(&self) -> Millis {
+        self.stamper.map_or(Millis(0), |stamper| stamper.stepped)
     }
 
     /// Returns whether a new proposal could be applied to another state than the one whose clocks stamp it.
@@ -980,7 +1032,12 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         for operation in all {
             machine.follow(operation.map_err(|_| fault)?, &mut effects).map_err(|_| fault)?;
         }
-        self.applied_stamps = machine.stamps();
+        let before = std::mem::replace(&mut self.applied_stamps, machine.stamps());
+        self.digests.on_applied(entry.index, [before.lease, self.applied_stamps.lease], machine.digest());
+        let is_current = !self.catch_up.is_behind() && !self.outages.is_in_doubt && self.stepped() == Millis(0);
+        if is_current && before.lease < self.applied_stamps.lease {
+            self.outages.on_running();
+        }
         fx.signals = effects.signals;
         for key in effects.woken {
             self.waiters.signal(key);
@@ -1085,6 +1142,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// to wait.
     fn stop_leading(&mut self, fx: &mut Effects<S, C>) {
         self.stamper = None;
+        self.pacing = Pacing::default();
         self.changing = None;
         self.swapping = None;
         let unproposed: Vec<_> = self.batch.drain().collect();
@@ -1116,7 +1174,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             return;
         }
         // A leader also confirms its leadership without reads, so that it knows until when it certainly leads.
-        let leads = self.status.role == Role::Leader && !self.group.is_alone() && !self.paging.is_blocked();
+        let leads = self.status.role == Role::Leader && !self.group.is_alone() && !self.is_blocked();
         let renews = leads && self.reads.is_idle_for(self.config.lease_renewal, now.mono);
         let context = match self.reads.is_gathering() || renews || self.is_probe_due(now) {
             true => Some(self.reads.begin_round(now.mono)),
@@ -1194,7 +1252,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if self.leaderless_since.is_some_and(|since| now.mono - since >= LEADERLESS_MAX) {
             self.give_up_proposals(fx);
         }
-        if self.paging.is_blocked() {
+        if self.is_blocked() {
             self.give_up_proposals(fx);
             let unproposed: Vec<_> = self.batch.drain().collect();
             self.fail(unproposed, Unavailable::NoLeader, fx);
@@ -1225,47 +1283,61 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// stalled.
     fn next_batch(&self) -> Option<Mono> {
         let held_max = if self.paging.holds_entry() { BATCH_HELD_BY_FETCH_MAX } else { BATCH_HELD_MAX };
-        let held_until = if self.proposals.is_empty() { Mono(0) } else { self.last_batch + held_max };
+        let held_until = match self.pacing.awaited() {
+            Some(_) => self.last_batch + pacing::PAUSE_MAX,
+            None if self.proposals.is_empty() => Mono(0),
+            None => self.last_batch + held_max,
+        };
         let has_room = self.unapplied_bytes < UNAPPLIED_BYTES_MAX && !self.is_stalled;
-        (!self.batch.is_empty() && self.stamper.is_some() && !self.is_swapping() && has_room).then_some(held_until)
+        (!self.batch.is_empty() && self.may_stamp() && has_room).then_some(held_until)
     }
 
-    /// Proposes the machine's opening operations before all others. Their entry repeats the last stamps, because an
-    /// entry first applies what is due, and that would follow the settings which the operations replace.
+    /// Proposes the machine's operations for a new term and for a step of the clock, before all others. Their entry
+    /// repeats the last stamps, because an entry first applies what is due, and they change what that is.
     fn open(&mut self, now: Now, seeds: &mut impl FnMut() -> [u8; 16], fx: &mut Effects<S, C>) -> Result<(), Refused> {
-        if !self.must_open || self.stamper.is_none() || self.is_swapping() {
+        let stepped = self.stepped();
+        if !self.may_stamp() || (!self.must_open && stepped == Millis(0)) {
             return Ok(());
         }
-        let (mut opening, mut postponing) = (Vec::new(), Vec::new());
-        let opens = self.loaded().opening(&mut opening);
-        let step = self.agreed(now).wall - self.applied_stamps.schedule;
-        let is_unconfirmed = step > UNCONFIRMED_STEP_MAX && self.members.configuration.members().len() == 1;
-        let postpones = is_unconfirmed && self.loaded().before_unconfirmed_step(step, &mut postponing);
-        if opens || postpones {
+        let (machine, is_alone) = (self.loaded(), self.members.configuration.members().len() == 1);
+        let is_known = |operation: &[u8]| S::since(operation) <= machine.members_since();
+        let [mut upgrading, mut opening, mut postponing, mut counting] = Default::default();
+        let upgrades = self.must_open && is_alone && machine.upgrading(&mut upgrading);
+        let opens = self.must_open && machine.opening(&mut opening);
+        let (step, outage) = (self.agreed(now).wall - self.proposed_stamps.schedule, self.outages.outage(stepped));
+        // At an election, the clocks of a majority confirm the step.
+        let is_unconfirmed = self.outages.is_suspect(stepped) && (is_alone || !self.must_open);
+        let postpones = is_unconfirmed
+            && machine.before_unconfirmed_step(step, &mut postponing)
+            && (is_alone || is_known(&postponing));
+        // An older version lets the clock lag after sleep, so even a single node cannot tell how long it was stopped.
+        let counts = outage > Millis(0) && machine.after_outage(outage, &mut counting) && is_known(&counting);
+        let operations = [(upgrades, upgrading), (opens, opening), (postpones, postponing), (counts, counting)];
+        let proposes = operations.iter().any(|(is_due, _)| *is_due);
+        if proposes {
             let (term, index) = (self.status.term, self.group.status().last.next());
             let mut entry = Vec::new();
-            put_header(&EntryInfo { term, index, stamps: self.applied_stamps, seed: seeds() }, &mut entry);
-            if opens {
-                entry.put_bytes(&opening);
-            }
-            if postpones {
-                entry.put_bytes(&postponing);
-                fx.transitions.push(Transition::Stepped { shard: self.id, by: step });
-            }
+            put_header(&EntryInfo { term, index, stamps: self.proposed_stamps, seed: seeds() }, &mut entry);
+            operations.iter().filter(|(is_due, _)| *is_due).for_each(|(_, operation)| entry.put_bytes(operation));
             self.group.propose(term, entry)?;
-            // An entry without operations follows. It applies what is due under the new settings.
+            fx.transitions.extend(postpones.then_some(Transition::Stepped { shard: self.id, by: stepped }));
+        }
+        if proposes || !self.must_open {
+            // An entry without operations follows. It has the new time, and applies what is due.
             self.propose_soon(
                 Operations::default(),
                 Pending { client: None, count: 0, retry: None, refused: Refusals::default() },
             );
         }
         self.must_open = false;
+        self.stamper.iter_mut().for_each(|stamper| stamper.stepped = Millis(0));
+        self.outages.on_running();
         Ok(())
     }
 
     /// Proposes the waiting operations, or an empty entry if a deadline is due.
     fn propose(&mut self, now: Now, seeds: &mut impl FnMut() -> [u8; 16], fx: &mut Effects<S, C>) {
-        if self.is_swapping() {
+        if !self.may_stamp() {
             return;
         }
         let due = self.batch.is_empty() && self.next_proposal(now).is_some_and(|moment| moment <= now.mono);
@@ -1278,7 +1350,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if self.batch.is_shared() {
             self.shared_until = now.mono + SHARED_FOR;
         }
-        let mut entries_max = ENTRIES_PER_TURN;
+        let mut entries_max = if self.pacing.awaited().is_some() { 1 } else { ENTRIES_PER_TURN };
         let mut operations_max = self.config.entry_operations_max;
         if now.mono < self.shared_until {
             entries_max = 1;
@@ -1301,6 +1373,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                     self.proposed_stamps = header.stamps;
                     self.last_batch = now.mono;
                     self.unapplied_bytes += bytes;
+                    self.pacing.proposed += bytes;
                     let operations = formed.requests.iter().map(|request| request.count).sum();
                     fx.proposed.push((self.id, header.index, operations));
                     self.proposals.push_back(Proposal { index: header.index, term, bytes, requests: formed.requests });
@@ -1373,6 +1446,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         self.frozen = None;
         self.paging.on_unloaded();
+        (self.digests, self.comparison) = Default::default();
         self.machine.take()
     }
 
@@ -1446,6 +1520,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.applied_stamps = self.loaded().stamps();
         self.proposed_stamps = self.applied_stamps;
         self.heard = Some(now.mono);
+        self.outages.on_restored();
         // The clocks continue from their values in the backup.
         if self.stamper.is_some() {
             self.stamper = Some(Stamper::begin_term(self.applied_stamps, now.mono, self.agreed(now)));

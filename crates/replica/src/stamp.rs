@@ -1,9 +1,9 @@
 //! The two clocks whose values a leader stamps on entries.
 //!
 //! The lease clock measures elapsed time. A new leader continues from the last value that it knows, and never reads its
-//! wall clock. The schedule clock follows the wall time at a rate of 0.9 to 1.1, so that a jump becomes a slow drift.
-//! The first entry of a term may step forward, which accounts for the time of an outage. The wall time here is the one
-//! on which the voters agree, see [`crate::time`].
+//! wall clock. The schedule clock follows the wall time at a rate of 0.9 to 1.1. It steps forward at the beginning of
+//! a term, and when [`crate::outages`] says so. The wall time here is the one on which the voters agree, see
+//! [`crate::time`].
 
 use base::{LeaseTime, Millis, Mono, ScheduleTime, Stamps};
 
@@ -18,6 +18,8 @@ pub(crate) struct Stamper {
     lease: (LeaseTime, Mono),
     schedule: (ScheduleTime, Mono),
     last: Stamps,
+    /// The steps of the schedule clock that no entry has yet.
+    pub(crate) stepped: Millis,
 }
 
 impl Stamper {
@@ -27,19 +29,26 @@ impl Stamper {
         let schedule = applied.schedule.max(now.wall);
         let lease = applied.lease + (now.mono - heard);
         let last = Stamps { lease, schedule };
-        Stamper { lease: (lease, now.mono), schedule: (schedule, now.mono), last }
+        let stepped = schedule - (applied.schedule + (now.mono - heard));
+        Stamper { lease: (lease, now.mono), schedule: (schedule, now.mono), last, stepped }
     }
 
-    /// Lets the schedule clock step forward to the wall time, as at the beginning of a term.
-    pub(crate) fn step_forward(&mut self, now: Now) {
-        let schedule = self.stamp(now).schedule.max(now.wall);
-        self.schedule = (schedule, now.mono);
+    /// Lets the schedule clock step towards the wall time. `step` gets the distance, and returns how far.
+    pub(crate) fn step_forward(&mut self, now: Now, step: impl FnOnce(Millis) -> Millis) {
+        let (anchor, since) = self.schedule;
+        let steady = anchor + (now.mono - since);
+        let step = step(now.wall - steady);
+        if step > Millis(0) {
+            self.schedule = (steady + step, now.mono);
+            self.stepped = self.stepped + step;
+        }
     }
 
     /// Sets the schedule clock to the wall time, even if that is earlier.
     pub(crate) fn reset(&mut self, now: Now) {
         self.schedule = (now.wall, now.mono);
         self.last.schedule = now.wall;
+        self.stepped = Millis(0);
     }
 
     /// Returns the current values of the clocks. They decrease only by a reset.
@@ -64,7 +73,7 @@ mod tests {
     use super::*;
 
     fn now(mono: u64, wall: u64) -> Now {
-        Now { mono: Mono(mono), wall: ScheduleTime(wall) }
+        Now { mono: Mono(mono), wall: ScheduleTime(wall), ..Now::default() }
     }
 
     fn applied(lease: u64, schedule: u64) -> Stamps {

@@ -20,6 +20,25 @@ fn offset(wall: ScheduleTime, mono: Mono) -> i64 {
     (wall.0 as i64).saturating_sub(mono.0 as i64)
 }
 
+/// Notices the steps of a node's own wall clock.
+pub(crate) struct OwnClock {
+    offset: i64,
+    slept: Millis,
+}
+
+impl OwnClock {
+    pub(crate) fn new(now: Now) -> OwnClock {
+        OwnClock { offset: offset(now.wall, now.mono), slept: now.slept }
+    }
+
+    /// If the clock has stepped since the last call, returns for how long the machine has slept.
+    pub(crate) fn step(&mut self, now: Now) -> Option<Millis> {
+        let before = std::mem::replace(self, OwnClock::new(now));
+        let slept = Millis(now.slept.0.saturating_sub(before.slept.0));
+        (slept > SKEW_MAX || before.offset.abs_diff(self.offset) > SKEW_MAX.0).then_some(slept)
+    }
+}
+
 /// What a node knows about the clock of another member.
 #[derive(Clone, Copy)]
 struct Reading {
@@ -139,7 +158,7 @@ mod tests {
         for (id, wall) in voters.iter().zip(walls).filter(|(_, wall)| **wall > 0) {
             clocks.on_report(*id, Mono(0), ScheduleTime(*wall));
         }
-        let now = Now { mono: Mono(0), wall: ScheduleTime(walls[0]) };
+        let now = Now { mono: Mono(0), wall: ScheduleTime(walls[0]), ..Now::default() };
         agreement.update(now, 1, &voters, &clocks);
         agreement.time(now).map(|time| (time.0, agreement.is_settled()))
     }
@@ -164,7 +183,7 @@ mod tests {
         let ahead = |walls: &[u64]| {
             let mut agreement = Agreement::default();
             agree(&mut agreement, walls);
-            agreement.clock_ahead(Now { mono: Mono(0), wall: ScheduleTime(walls[0]) })
+            agreement.clock_ahead(Now { mono: Mono(0), wall: ScheduleTime(walls[0]), ..Now::default() })
         };
         assert_eq!([ahead(&[AHEAD, TRUE, TRUE]), ahead(&[BEHIND, TRUE, TRUE])], [864_000_000, -864_000_000]);
         assert_eq!([ahead(&[TRUE + 300, TRUE, TRUE]), ahead(&[TRUE, AHEAD, TRUE]), ahead(&[AHEAD, 0, 0])], [0; 3]);

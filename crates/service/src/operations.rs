@@ -445,6 +445,11 @@ pub fn conserve(begins: bool) -> Proposal<'static, ()> {
     Proposal::new(Op::Conserve(begins), done)
 }
 
+/// Makes a shard follow the rules of this version.
+pub fn adopt_rules() -> Proposal<'static, ()> {
+    Proposal::new(Op::AdoptRules, done)
+}
+
 /// Lets the replicas of a shard keep a backlog on disk.
 pub fn allow_paging() -> Proposal<'static, ()> {
     Proposal::new(Op::AllowPaging { head: queue::PAGING_HEAD }, done)

@@ -322,6 +322,14 @@ pub fn repeats(operations: Vec<Box<[u8]>>) -> Question<Vec<bool>> {
     })
 }
 
+/// Finds when the idempotency keys of tasks expire.
+pub fn key_ends(keys: Vec<(queue::TaskKey, [u8; 16])>) -> Question<Vec<Option<base::ScheduleTime>>> {
+    Question::new(Query::KeyEnds(keys.into()), |answer| match answer {
+        Answer::KeyEnds(answer) => Some(answer),
+        _ => None,
+    })
+}
+
 /// Compares an encoded part of a declaration of schedules with the state.
 pub fn differs(operation: Arc<[u8]>) -> Question<Result<bool, Rejection>> {
     Question::new(Query::Differs(operation), |answer| match answer {

@@ -298,7 +298,7 @@ fn a_snapshot_of_another_build_or_kind_is_refused_by_name() {
         std::fs::read(from.file()).expect("it can be read")
     };
     for (sql, refused) in [
-        ("UPDATE format SET value = 5", "use a newer program"),
+        ("UPDATE format SET value = 6", "use a newer program"),
         ("DROP TABLE format", "the file is a database of another program"),
         // Senders of earlier releases do not verify their rows.
         ("UPDATE things SET size = 11 WHERE key = 1", "row 1 of table things has a wrong checksum"),

@@ -66,6 +66,11 @@ pub fn processor_time() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
 
+/// Reads a monotonic clock that continues while the machine sleeps. [`std::time::Instant`] does not.
+pub fn time_with_sleep() -> Duration {
+    native::CLOCK_WITH_SLEEP.now().map(Duration::from).unwrap_or_default()
+}
+
 /// Returns the number of open file descriptors.
 pub fn open_descriptors() -> Option<u64> {
     native::open_descriptors()

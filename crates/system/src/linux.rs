@@ -5,12 +5,15 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+use nix::time::ClockId;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::Memory;
 
 /// Only the hard limit bounds the soft one.
 pub(crate) const DESCRIPTORS_MAX: Option<u64> = None;
+
+pub(crate) const CLOCK_WITH_SLEEP: ClockId = ClockId::CLOCK_BOOTTIME;
 
 const STATUS: &str = "/proc/self/status";
 

@@ -5,12 +5,15 @@ use std::io;
 use std::ops::Range;
 use std::process::Command;
 
+use nix::time::ClockId;
 use sysinfo::{MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, System};
 
 use crate::Memory;
 
 /// `OPEN_MAX`. The hard limit is usually infinite, but setrlimit(2) refuses a soft limit above this one.
 pub(crate) const DESCRIPTORS_MAX: Option<u64> = Some(10_240);
+
+pub(crate) const CLOCK_WITH_SLEEP: ClockId = ClockId::CLOCK_MONOTONIC;
 
 pub(crate) fn memory() -> Option<Memory> {
     let id = sysinfo::get_current_pid().ok()?;

@@ -17,6 +17,7 @@ mod batch_runs;
 mod batches;
 mod callbacks;
 mod children;
+mod due;
 mod held;
 mod keys;
 mod operations;
@@ -26,11 +27,11 @@ mod quotas;
 mod rules;
 mod schedules;
 mod sessions;
+mod slices;
 mod spread;
 mod state;
 mod time;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::rng::{mix_all, scale};
@@ -81,11 +82,11 @@ impl<'a> Model<'a> {
         self.schedule = self.schedule.max(schedule);
         self.stamped = schedule;
         let mut expired = Vec::new();
+        let turns = self.has_adopted.then(|| self.turns_of_due());
         self.ended_pauses = self.end_pauses();
         let opened = self.open_rates(self.due_per_entry - self.ended_pauses);
         let over = self.end_expired(self.due_per_entry - self.ended_pauses - opened);
-        for _ in self.ended_pauses + opened + over..self.due_per_entry {
-            let Some(key) = self.next_due() else { break };
+        for key in turns.unwrap_or_else(|| self.first_due(self.due_per_entry - self.ended_pauses - opened - over)) {
             if matches!(self.tasks[&key].stage, Stage::Leased { .. }) {
                 self.numbers(key).totals.expired += 1;
                 let delay = match self.attempt_failed(key, None, "LEASE_EXPIRED") {
@@ -93,7 +94,7 @@ impl<'a> Model<'a> {
                     AfterFailure::Dead | AfterFailure::Cancelled => None,
                 };
                 expired.push(Expired { task: self.task(key), delay });
-            } else {
+            } else if !matches!(self.tasks[&key].stage, Stage::Ended { .. }) {
                 self.leave(key);
                 self.become_ready(key);
             }
@@ -116,7 +117,7 @@ impl<'a> Model<'a> {
     pub fn is_overdue(&self) -> bool {
         let has_pause = self.pauses.first().is_some_and(|(end, ..)| *end <= self.lease);
         let has_expired = self.expiries.first().is_some_and(|(time, _)| *time <= self.schedule);
-        self.next_due().is_some() || has_pause || has_expired || !self.due_openings().is_empty()
+        !self.first_due(1).is_empty() || has_pause || has_expired || !self.due_openings().is_empty()
     }
 
     /// Applies an operation of the current entry. Tokens in the outcome have no secret part.
@@ -157,9 +158,18 @@ impl<'a> Model<'a> {
             Op::DeleteQueue { tenant, command, .. } => self.delete_queue((tenant, command)),
             Op::Configure(policy) => {
                 self.policy = *policy;
+                self.fit_slices();
                 Ok(Outcome::Configured)
             }
             Op::PostponeDeletion(by) => Ok(self.postpone_deletion(by.0)),
+            Op::AdoptRules => {
+                self.has_adopted = true;
+                Ok(Outcome::Done)
+            }
+            Op::CountOutage(length) => {
+                (self.outages, self.schedule) = (self.outages + length.0, self.schedule + length.0);
+                Ok(Outcome::Done)
+            }
             Op::ResetTime => Ok(self.reset_time()),
             Op::Conserve(begins) => {
                 self.is_conserving = *begins;
@@ -382,13 +392,6 @@ impl<'a> Model<'a> {
 
     // Changes of a task's state.
 
-    /// Returns the task that is due next: by the lease clock first, then by the schedule clock, each in order of time
-    /// and key.
-    fn next_due(&self) -> Option<u64> {
-        let over = |index: &BTreeSet<(u64, u64)>, now: u64| index.first().filter(|due| due.0 <= now).map(|due| due.1);
-        over(&self.due_by_lease, self.lease).or_else(|| over(&self.due_by_schedule, self.schedule))
-    }
-
     fn leave(&mut self, key: u64) {
         self.leave_indexes(key);
         self.balance(key);
@@ -400,7 +403,7 @@ impl<'a> Model<'a> {
         let queue = (item.tenant, item.command);
         match item.stage {
             Stage::DelayedByLease(time) => {
-                self.due_by_lease.remove(&(time, key));
+                self.due_by_delay.remove(&(time, key));
                 self.numbers(key).delayed -= 1;
             }
             Stage::DelayedBySchedule(time) => {
@@ -468,7 +471,7 @@ impl<'a> Model<'a> {
 
     fn become_delayed(&mut self, key: u64, stage: Stage<'a>) {
         match stage {
-            Stage::DelayedByLease(time) => self.due_by_lease.insert((time, key)),
+            Stage::DelayedByLease(time) => self.due_by_delay.insert((time, key)),
             Stage::DelayedBySchedule(time) => self.due_by_schedule.insert((time, key)),
             _ => panic!("a delayed task waits for one of the clocks"),
         };
@@ -481,7 +484,7 @@ impl<'a> Model<'a> {
         if delay == 0 {
             self.become_ready(key);
         } else {
-            let time = self.lease.saturating_add(delay);
+            let time = (self.lease + self.outages).saturating_add(delay);
             self.become_delayed(key, Stage::DelayedByLease(time));
         }
     }
@@ -497,31 +500,7 @@ impl<'a> Model<'a> {
     /// Ends a task and adds it to the slice of tasks that ended in the same way at about the same time.
     fn end(&mut self, key: u64, state: State, result: Option<&'a [u8]>, error: &'a str) {
         self.leave(key);
-        let lease = self.lease;
-        let schedule = self.schedule;
-        let kind = if state == State::Cancelled { State::Failed } else { state };
-        let is_open = |slice: &Slice| slice.kind == kind && slice.drops.is_none() && schedule < slice.closes;
-        let open = self.slices.iter().rposition(is_open);
-        let place = open.unwrap_or_else(|| {
-            let closes = schedule.saturating_add((self.kept(kind) / 16).max(1_000));
-            self.slices.push(Slice {
-                number: self.next_slice,
-                kind,
-                closes,
-                drops: None,
-                last_keyed: None,
-                members: Vec::new(),
-            });
-            self.next_slice += 1;
-            self.slices.len() - 1
-        });
-        let keyed = self.tasks[&key].key.is_some();
-        let slice = &mut self.slices[place];
-        slice.members.push(key);
-        if keyed {
-            slice.last_keyed = slice.last_keyed.max(Some(lease));
-        }
-        let slice = slice.number;
+        let slice = self.add_to_slice(key, if state == State::Cancelled { State::Failed } else { state });
         let at = self.index;
         let item = self.item(key);
         item.stage = Stage::Ended { state, at, result, slice };
@@ -571,14 +550,7 @@ impl<'a> Model<'a> {
 
     /// Deletes a slice when the retention time of its last task has passed.
     fn drop_slices(&mut self) {
-        let lease = self.lease;
-        let schedule = self.schedule;
-        let window = self.policy.idempotency_window.0;
-        let over = |model: &Model<'_>, slice: &Slice| {
-            model.end_of(slice) <= schedule
-                && slice.last_keyed.is_none_or(|last| last.saturating_add(window) <= lease)
-                && !model.is_held(slice.number)
-        };
+        let over = |model: &Model<'_>, slice: &Slice| model.remaining(slice) == 0 && !model.is_held(slice.number);
         if !self.slices.iter().any(|slice| over(self, slice)) {
             return;
         }
@@ -954,7 +926,7 @@ impl<'a> Model<'a> {
 
     fn edit(&mut self, edit: &Edit<'a>, clears_saved: bool) -> Result<Outcome, Rejection> {
         let key = self.live(edit.tenant, edit.task).ok_or(Rejection::NotLive)?;
-        let lease = self.lease;
+        let lease = self.lease + self.outages;
         let schedule = self.schedule;
         if let Stage::Leased { .. } = self.tasks[&key].stage {
             return Err(Rejection::IsLeased);

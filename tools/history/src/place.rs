@@ -229,6 +229,8 @@ fn is_the_servers(op: &Op<'_>) -> bool {
     matches!(
         op,
         Op::Configure(_)
+            | Op::AdoptRules
+            | Op::CountOutage(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime
             | Op::Conserve(_)

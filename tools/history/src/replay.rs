@@ -358,6 +358,10 @@ impl<'a> Replay<'a> {
                 let real = TestClockTimes { delayed: after(delay), since: place, closed, ..TestClockTimes::default() };
                 self.real.insert(lease.task.0, real);
             }
+            // Only wall clocks can measure an outage, and they may be wrong.
+            (Op::CountOutage(length), _) => {
+                self.real.values_mut().for_each(|real| real.delayed = real.delayed.saturating_sub(length.0 * 1_000));
+            }
             (_, Outcome::Rejected(_)) => {}
             (Op::EndAttempt { lease, end }, _) if !matches!(end, End::Release { .. }) => {
                 self.real.remove(&lease.task.0);

@@ -1,6 +1,6 @@
 //! The clocks of a simulated node, as functions of true time in µs.
 
-use base::{Mono, ScheduleTime};
+use base::{Millis, Mono, ScheduleTime};
 use replica::Now;
 
 /// Wall time at the true time 0: 2026-01-01, in ms.
@@ -55,7 +55,8 @@ impl Clock {
     pub(crate) fn now(&self, time: u64) -> Now {
         let running = (time - self.start).saturating_sub(self.suspended);
         let wall = EPOCH_MS as i64 + (scaled(time, self.wall_drift) / 1_000) as i64 + self.jumped;
-        Now { mono: Mono(scaled(running, self.drift) / 1_000), wall: ScheduleTime(wall.max(0) as u64) }
+        let (mono, slept) = (Mono(scaled(running, self.drift) / 1_000), Millis(self.suspended / 1_000));
+        Now { mono, wall: ScheduleTime(wall.max(0) as u64), slept }
     }
 }
 

@@ -41,6 +41,11 @@ pub(crate) const DUTIES: &[Duty] = &[
         perform: World::run_outbox,
     },
     Duty { is_enabled: |options| options.values > 0, interval: 100_000, perform: World::run_values },
+    Duty {
+        is_enabled: |options| options.upgrade_ms * options.rules > 0,
+        interval: 500_000,
+        perform: World::adopt_rules,
+    },
 ];
 
 /// Delay after a failed try of a callback, and the last try.

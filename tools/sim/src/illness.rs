@@ -36,9 +36,9 @@ impl World {
 
     /// Sends a node's report to all others, after the interval or a change.
     pub(crate) fn report_if_due(&mut self, n: usize) {
-        let (flags, time) = (self.flags(n), self.time);
+        let (flags, time, has_news) = (self.flags(n), self.time, self.process(n).node.take_news());
         let reported = &mut self.process(n).reported;
-        if reported.0 != flags || time >= reported.1 {
+        if has_news || reported.0 != flags || time >= reported.1 {
             *reported = (flags, time + 1_000 * REPORT_INTERVAL.0);
             self.reach_if(&[(flags.is_hung, "reported-hung"), (flags.is_slow, "reported-slow")]);
             (0..self.nodes.len()).for_each(|other| self.report(n, other));
@@ -49,12 +49,12 @@ impl World {
     pub(crate) fn report(&mut self, from: usize, to: usize) {
         let wall = self.nodes[from].clock.now(self.time).wall;
         let vitals = Vitals { wall, sync: self.process(from).node.disk().sync, ..self.flags(from) };
-        let id = self.nodes[from].directory.id;
+        let (id, digests) = (self.nodes[from].directory.id, self.process(from).node.runner.replica.digests());
         self.send(from, to, move |world, by| {
             world.arrive(to, 0, move |world| {
                 if world.connection(from, to) == Some(by) {
                     let at = world.nodes[to].clock.now(world.time).mono;
-                    world.control(to, Control::Reported(id, at, vitals));
+                    world.control(to, Control::Reported(id, at, vitals, digests));
                 }
             });
         });
@@ -67,6 +67,14 @@ impl World {
         let is_long = since.is_some_and(|since| time > since + 2_000 * HUNG_AFTER.0);
         if is_long && !self.flags(n).is_hung {
             self.violate("H1", format!("n{} counts as healthy, although its disk does not respond", n + 1));
+        }
+    }
+
+    /// H2: no node believes that the members differ. I5 shows that they do not.
+    pub(crate) fn check_digests(&mut self, n: usize) {
+        let difference = self.process(n).node.runner.replica.differences().next();
+        if let Some((shard, comparison)) = difference {
+            self.violate("H2", format!("n{} finds {comparison:?} in shard {shard}", n + 1));
         }
     }
 

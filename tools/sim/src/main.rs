@@ -68,8 +68,8 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     batch-skipped batch-superseded batch-recognised evicted entry-waited query-waited paged-start paged-install \
     fetch-hung fetch-damaged fetch-outdated spill-read spread-task wrong-shard K06-threads";
 
-/// The seeds that once failed. They have `pressure`, an `upgrade`, `paging`, `threads` and `spread` only if their lines
-/// say so.
+/// The seeds that once failed. They have `pressure`, an `upgrade`, `paging`, `threads`, `spread`, `values` and `rules`
+/// only if their lines say so.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
 
 /// Returns these seeds, each with the rest of its line.
@@ -149,6 +149,7 @@ fn options(seed: u64, arguments: &Arguments) -> Options {
             options.threads *= u64::from(words.contains("threads"));
             options.spread *= u64::from(words.contains("spread"));
             options.values *= u64::from(words.contains("values"));
+            options.rules *= u64::from(words.contains("rules"));
         }
         arguments.sets.iter().try_for_each(|set| options.set(set))?;
         Ok(options)

@@ -202,6 +202,8 @@ options! {
     spread: calm 0, drawn 0;
     /// 1: after the upgrade, leaders write values. It also has a generator of its own.
     values: calm 0, drawn 0;
+    /// 1: the upgrade is to version 0.6. It also has a generator of its own.
+    rules: calm 1, drawn 0;
     /// Probability that a fetch finds its checkpoint damaged.
     bad_rows: calm 0, drawn 2_000, class "bit-flips";
 }
@@ -292,6 +294,7 @@ impl Options {
         options.paging = u64::from(!SplitMix::new(mix_all(&[seed, 6])).one_in(8));
         options.threads = 1 + SplitMix::new(mix_all(&[seed, 20])).below(4);
         options.spread = u64::from(!SplitMix::new(mix_all(&[seed, 19])).one_in(4));
+        options.rules = u64::from(!SplitMix::new(mix_all(&[seed, 80])).one_in(4));
         // Lower seeds keep their runs, because CI and the recorded seeds rely on what they reach.
         options.values = u64::from(seed >= VALUES_SEED_MIN && SplitMix::new(mix_all(&[seed, 70])).one_in(2));
         Ok(options)

@@ -9,6 +9,7 @@
 //! repeat 10 … end                repeats the lines between
 //! expect reached K02             must be reached by the end;    expect stopped a;    expect log 65536: maximum size
 //! expect led 4                   this many shards have a leader now;    expect elections 2: at most, so far
+//! expect outages 60s             the delays of shard 0 have advanced by this time in outages, within 5 s
 //! expect follows a               it leads no shard now;    expect time 2s: the schedule clocks are off by at most this
 //! ```
 //!
@@ -173,6 +174,17 @@ impl<'a> Script<'a> {
                 let offs: Vec<_> = world.shards().map(|shard| clock(shard).map(off)).collect();
                 let are_right = offs.iter().all(|off| off.is_some_and(|off| off <= off_max));
                 return are_right.then_some(()).ok_or_else(|| format!("the clocks are off by {offs:?} ms"));
+            }
+            "outages" => {
+                let entries = self.world.observed.committed(RECORDS);
+                let bodies = entries.filter_map(|committed| replica::entry_operations(&committed.entry).ok()?);
+                let length = |operation| match queue::codec::decode(operation) {
+                    Ok(queue::Op::CountOutage(length)) => length.0,
+                    _ => 0,
+                };
+                let counted: u64 = bodies.flat_map(|(_, operations)| operations).map(length).sum();
+                let is_right = counted.abs_diff(number(&[of], 0)? / 1_000) <= 5_000;
+                return is_right.then_some(()).ok_or_else(|| format!("they have advanced by {counted} ms"));
             }
             "elections" => self.world.observed.leaders.len() as u64 <= number(&[of], 0)?,
             "log" => {

@@ -54,6 +54,7 @@ impl World {
         if process.turn_at.take_if(|at| *at <= time).is_none() {
             return;
         }
+        process.node.read_clock(now);
         process.busy_until = time + cost;
         process.last_turn = now.mono;
         if let Err(why) = self.turn(n, now) {
@@ -214,6 +215,7 @@ impl World {
         self.note_overdue(n);
         if condition.is_some() {
             self.check_hung(n);
+            self.check_digests(n);
             self.report_if_due(n);
         }
         for (caller, reply) in replies {

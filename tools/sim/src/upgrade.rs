@@ -10,6 +10,7 @@ use queue::channels::MessagesOf;
 use queue::schedules::Declare;
 use queue::{Answer, Op, Query, QueueMachine, codec};
 
+use crate::process::usage;
 use crate::world::World;
 
 /// Number of lists of schedules that an owner declares.
@@ -18,6 +19,13 @@ const LISTS: u8 = 3;
 impl World {
     pub(crate) fn is_upgraded(&self) -> bool {
         (1..=self.time / 1_000).contains(&self.options.upgrade_ms)
+    }
+
+    /// Gives a shard the rules of version 0.6.
+    pub(crate) fn adopt_rules(&mut self, n: usize, shard: ShardId) {
+        if self.is_upgraded() && self.process(n).machine(shard).is_some_and(|machine| usage(machine).has_old_rules) {
+            self.propose_op(n, shard, &Op::AdoptRules);
+        }
     }
 
     /// Declares a list of schedules, or forgets producer sessions.
@@ -57,5 +65,6 @@ pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
     if let (Answer::Messages(page), _) = machine.query(&last_message) {
         parts.push(page.next);
     }
+    parts.extend(machine.digest());
     mix_all(&parts)
 }

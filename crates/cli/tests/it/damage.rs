@@ -111,6 +111,45 @@ fn a_damaged_follower_rebuilds_itself() {
     nodes.into_iter().for_each(stop);
 }
 
+/// Goal: a leader that has lost a row of its backlog is outvoted and rebuilt as soon as an operation needs that row.
+#[test]
+fn a_member_that_differs_from_the_majority_is_rebuilt() {
+    const COUNT: usize = 3_000;
+    let three = Three::new();
+    let flags = [&NO_SCRUB[..], &["--memory-budget", "192MiB", "--election-timeout", "10s"]].concat();
+    let (mut nodes, addr) = (three.start_all_in(&flags, &[]), three.addr(0));
+    // With these labels, few tasks fill the memory for a backlog.
+    let labels: Value = (0..16).map(|label| (format!("{label:0100}"), json!("v".repeat(128)))).collect();
+    let tasks = json!({"tasks": vec![json!({"command": "mail", "payload": 1, "labels": labels}); 100]}).to_string();
+    let create = |_| ask(&addr, &format!("{TASKS}/batch"), Some(&tasks)).json()["results"][99]["task"]["id"].clone();
+    let last_ids: Vec<Value> = (0..COUNT / 100).map(create).collect();
+    let victim = last_ids[9].as_str().expect("it was created");
+    lead(&three, 0);
+    eventually("the backlog is on disk", || {
+        run(&["snapshot", "trigger", "--endpoints", &addr], &[]);
+        let metrics = ask(&addr, "/metrics", None).body;
+        let paged: usize = metrics.lines().find_map(|line| line.strip_prefix("codeq_tasks_paged "))?.parse().ok()?;
+        (paged >= 1_000).then_some(())
+    });
+    let file = rusqlite::Connection::open(three.data(0).join("shard-0.sqlite")).expect("it opens");
+    // A failing disk runs no trigger that would mark the file.
+    file.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false).expect("it is known");
+    let delete = "DELETE FROM live WHERE key = (SELECT key FROM live ORDER BY key LIMIT 1 OFFSET 999)";
+    assert_eq!(file.execute(delete, []).expect("it runs"), 1);
+    drop(file);
+    ask(&addr, &format!("{TASKS}/{victim}/cancel"), Some("{}"));
+    let said = nodes[0].wait_for("storage.damaged");
+    assert!(said.contains("differs from that of the majority"), "{said}");
+    nodes[0].wait_for("storage.rebuilt");
+    for place in 0..3 {
+        eventually("all agree", || (task(&three.addr(place), victim)["state"] == "CANCELLED").then_some(()));
+        let rebuilds = format!("codeq_rebuilds_total {}", u8::from(place == 0));
+        assert!(ask(&three.addr(place), "/metrics", None).body.contains(&rebuilds));
+    }
+    eventually("the alarm ends", || (!has_alarm(&addr)).then_some(()));
+    nodes.into_iter().for_each(stop);
+}
+
 /// Goal: a member that is needed for the quorum continues to store entries, is not ready, and makes no backup. It
 /// rebuilds itself once the third member is back.
 #[test]
@@ -123,7 +162,7 @@ fn a_rebuild_waits_until_the_member_can_be_spared() {
     let refused = run(&["snapshot", "save", &shown(&file), "--endpoints", &addr], &[]);
     assert!(refused.status != Some(0) && refused.output.contains("is damaged") && !file.exists(), "{refused:?}");
     let leader = || ask(&addr, "/cluster/leader", None).json()["name"].clone();
-    nodes[1].wait_for("transferring leadership to node-a (full or slow disk, damaged data or full memory)");
+    nodes[1].wait_for("transferring leadership to node-a (full or slow disk, stalls, damaged data or full memory)");
     eventually("the intact member leads", || (leader() == "node-a").then_some(()));
     // The node stays ready until a health report shows it that the new leader can serve its clients.
     eventually("the damaged member is not ready", || {

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use base::ShardId;
+use base::{Index, ShardId};
 use parking_lot::Mutex;
 use storage::StorageError;
 use storage::aside::{checkpoint_file, keep_damaged};
+
+use crate::checkpoints::readers::checkpoint_name;
 
 /// The damage of a node's checkpoints.
 pub(crate) struct Damage {
@@ -24,6 +26,8 @@ pub(crate) struct Finding {
     pub(crate) file: String,
     pub(crate) what: String,
     at: Instant,
+    /// The rows may be readable, but the state differs from that of the majority.
+    is_divergence: bool,
 }
 
 impl Damage {
@@ -38,8 +42,21 @@ impl Damage {
         };
         let is_named = |shard: &ShardId| checkpoint_file(directory, *shard).display().to_string() == *file;
         let Some(shard) = (0..self.shards).map(ShardId).find(is_named) else { return false };
-        self.found.lock().insert(shard, Finding { file: file.clone(), what: what.clone(), at: Instant::now() });
+        let finding = Finding { file: file.clone(), what: what.clone(), at: Instant::now(), is_divergence: false };
+        self.found.lock().insert(shard, finding);
         true
+    }
+
+    /// Notes that the state of a shard differs from that of the majority. Call it with every tick: the scrub cannot see
+    /// this damage, and would clear an older finding.
+    pub(crate) fn note_divergence(&self, shard: ShardId, entry: Index) {
+        let file = checkpoint_name(self.directory.as_deref(), shard);
+        let what = format!("its state differs from that of the majority after entry {entry}");
+        self.found.lock().insert(shard, Finding { file, what, at: Instant::now(), is_divergence: true });
+    }
+
+    pub(crate) fn has_divergence(&self) -> bool {
+        self.found.lock().values().any(|finding| finding.is_divergence)
     }
 
     /// The damaged checkpoints.

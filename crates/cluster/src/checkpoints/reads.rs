@@ -62,6 +62,9 @@ impl<S: StateMachine> Handle<S> {
         &self,
         read: impl FnMut(&mut Readers, &TimeLimit) -> Result<Option<T>, StorageError> + Send + 'static,
     ) -> Result<T, RowsUnavailable> {
+        if self.state.checkpoints.damage.has_divergence() {
+            return Err(RowsUnavailable::Failed);
+        }
         let rows = self.state.checkpoints.rows.lock().clone();
         let looked = rows.ok_or(RowsUnavailable::NotRunning)?.scans.look(read).await;
         // A thread that has ended sends no answer.

@@ -8,6 +8,7 @@ use std::time::Instant;
 use base::machine::StateMachine;
 use base::{Millis, ShardId};
 use replica::Now;
+use replica::digests::Comparison;
 use replica::leadership::RECORDS;
 use replica::time::Agreement;
 use replica::triage::{Condition, DiskHealth};
@@ -16,15 +17,19 @@ use crate::checkpoints::damage::Finding;
 use crate::driver::Driver;
 use crate::events::{Draft, Level};
 use crate::health::alarms::{Alarm, AlarmKind};
-use crate::health::exchange::announce;
+use crate::health::exchange::{announce, report_to_all};
 use crate::health::state::Observed;
 
 /// Largest difference between a schedule clock and the agreed time that raises no alarm.
 const SCHEDULE_SKEW_MAX: Millis = Millis(10_000);
 
+/// Time in which the reports of the other voters usually decide between two members that differ.
+const DISPUTE_MAX: Millis = Millis(3_000);
+
 impl<S: StateMachine> Driver<S> {
     /// Performs a tick of the node.
     pub(super) fn examine(&mut self, now: Now) {
+        self.report_differences(now);
         self.report_damage();
         let checkpoint_bytes = self.state.health.measured.lock().checkpoint_bytes.unwrap_or_default();
         let condition = Condition {
@@ -34,10 +39,22 @@ impl<S: StateMachine> Driver<S> {
             is_low_on_memory: self.state.health.alarms.is_raised(Alarm::MemoryLow),
             is_short_of_memory: self.state.health.is_short_of_memory.load(Ordering::Relaxed),
             is_bloated: self.state.is_bloated(),
+            is_stalling: self.state.health.alarms.is_raised(Alarm::Stalling),
             damaged: self.damaged.clone(),
             checkpoint_bytes,
         };
         self.node.tick(now, &condition);
+        if !self.state.is_alone {
+            *self.state.health.digests.lock() = self.node.runner.replica.digests();
+        }
+        if self.node.take_news() {
+            report_to_all(&self.state);
+        }
+        if let Some(name) = self.node.runner.replica.awaited_member().map(|id| self.state.membership.name(id)) {
+            let text = format!("writes are slowed until the new member {name} has caught up");
+            let slowed = Draft::new(Level::Warn, "raft.writes.slowed", text).with("peer", &*name);
+            self.state.events.emit(slowed.repeats(name));
+        }
         let disk = self.node.disk();
         let agreement = self.node.runner.replica.agreement();
         let schedule_ahead = self.node.runner.replica.schedule_ahead(now);
@@ -52,6 +69,28 @@ impl<S: StateMachine> Driver<S> {
         if self.state.health.alarms.is_raised(Alarm::LogIncomplete) && is_rebuilt() {
             announce(&self.state, Alarm::LogIncomplete, None);
         }
+    }
+
+    /// A shard that differs from the majority counts as damaged. Without a majority, only an operator can decide.
+    fn report_differences(&mut self, now: Now) {
+        let mut dispute = None;
+        for (shard, comparison) in self.node.runner.replica.differences() {
+            match comparison {
+                Comparison::Outvoted { at } => self.state.checkpoints.damage.note_divergence(shard, at),
+                Comparison::Disputed { with } => dispute = Some((shard, with)),
+                Comparison::Equal | Comparison::Confirmed => {}
+            }
+        }
+        self.disputed_since = dispute.map(|_| self.disputed_since.unwrap_or(now.mono));
+        let lasts = self.disputed_since.is_some_and(|since| now.mono - since >= DISPUTE_MAX);
+        let text = dispute.filter(|_| lasts).map(|(shard, with)| {
+            format!(
+                "the state of shard {shard} differs from that on {}, and no majority agrees with either; start the \
+                 missing voters, or see \"Replicas differ\" in docs/operate/failures.md",
+                self.state.membership.name(with)
+            )
+        });
+        announce(&self.state, Alarm::ReplicasDiffer, text);
     }
 
     fn report_damage(&mut self) {
@@ -90,7 +129,7 @@ impl<S: StateMachine> Driver<S> {
         }
     }
 
-    /// Logs a step of the schedule clock that no other member can confirm.
+    /// Logs a step of the schedule clock that nothing confirms.
     pub(super) fn log_step(&self, shard: ShardId, by: Millis) {
         let text = format!(
             "the clock has advanced by {} since the last entry of shard {shard}, so the deletion of ended tasks \

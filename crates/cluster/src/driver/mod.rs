@@ -145,6 +145,8 @@ pub(crate) struct Driver<S: StateMachine> {
     recall: ReceivedRecalls,
     /// The shards whose damage was reported.
     damaged: BTreeSet<ShardId>,
+    /// Since when this node differs from another one without a majority for either.
+    disputed_since: Option<Mono>,
     /// Files of the log are missing. The node stops with this error after a last checkpoint.
     incomplete: Option<StorageError>,
     stopping: bool,
@@ -178,7 +180,7 @@ impl<S: StateMachine> Driver<S> {
         let members = shards.iter().map(|(shard, restored)| (*shard, restored.members.clone())).collect();
         state.backups.staging.load(&members).map_err(NodeError::Storage)?;
         state.checkpoints.set_snapshots(snapshots);
-        let now = state.clock.now();
+        let now = state.clock.now_with_sleep();
         let leads_first = fresh && founding.is_some_and(|founding| founding.first == identity.node);
         let threads = state.shard_threads;
         let node = Node::new(node_config(&config, identity.incarnation.0, threads), now, shards, leads_first)
@@ -234,6 +236,7 @@ impl<S: StateMachine> Driver<S> {
             configured: BTreeSet::new(),
             recall: ReceivedRecalls::default(),
             damaged: BTreeSet::new(),
+            disputed_since: None,
             incomplete: None,
             stopping: false,
             last_led: None,
@@ -286,7 +289,8 @@ impl<S: StateMachine> Driver<S> {
     /// Runs the loop. Returns `Some` if this node leaves its cluster for another one that has it as a member.
     fn turns(&mut self) -> Result<Option<Recall>, NodeError> {
         loop {
-            let now = self.state.clock.now();
+            let now = self.state.clock.now_with_sleep();
+            self.node.read_clock(now);
             // A thread that ends with an error has queued it by now.
             let has_lost_thread = self.threads.iter().any(JoinHandle::is_finished);
             self.take_controls(now)?;

@@ -42,7 +42,7 @@ pub(crate) mod why {
     pub(crate) fn sentence(reason: &str) -> &'static str {
         match reason {
             SHUTDOWN => "node shutdown",
-            STORAGE => "full or slow disk, damaged data or full memory",
+            STORAGE => "full or slow disk, stalls, damaged data or full memory",
             REMOVED => "no longer a voter",
             BALANCE => "leader balancing",
             _ => "operator request",

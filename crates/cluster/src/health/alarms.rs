@@ -103,6 +103,10 @@ pub(crate) enum Alarm {
     /// The member has no working connection with another one, which is running.
     LinkBroken,
     Program(ProgramAlarm),
+    /// The member's process stalls on and off. It leaves the leadership to a steady majority.
+    Stalling,
+    /// The member's state differs from that of another one, and neither has a majority.
+    ReplicasDiffer,
 }
 
 impl From<AlarmKind> for Alarm {
@@ -113,13 +117,15 @@ impl From<AlarmKind> for Alarm {
 
 impl Alarm {
     /// The alarms that have neither an [`AlarmKind`] nor a field in [`Findings`].
-    pub(crate) const LATER: [Alarm; 6] = [
+    pub(crate) const LATER: [Alarm; 8] = [
         Alarm::DiskHung,
         Alarm::LogIncomplete,
         Alarm::ClusterTime,
         Alarm::LinkBroken,
         Alarm::Program(ProgramAlarm::DutyFailed),
         Alarm::Program(ProgramAlarm::OutputBlocked),
+        Alarm::Stalling,
+        Alarm::ReplicasDiffer,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -134,6 +140,8 @@ impl Alarm {
             Alarm::LinkBroken => "link-broken",
             Alarm::Program(ProgramAlarm::DutyFailed) => "duty-failed",
             Alarm::Program(ProgramAlarm::OutputBlocked) => "output-blocked",
+            Alarm::Stalling => "node-stalling",
+            Alarm::ReplicasDiffer => "replicas-differ",
         }
     }
 
@@ -150,6 +158,8 @@ impl Alarm {
             Alarm::LinkBroken => 16,
             Alarm::Program(ProgramAlarm::DutyFailed) => 17,
             Alarm::Program(ProgramAlarm::OutputBlocked) => 18,
+            Alarm::Stalling => 19,
+            Alarm::ReplicasDiffer => 20,
         }
     }
 

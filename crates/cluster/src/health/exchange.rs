@@ -89,6 +89,7 @@ impl<S: StateMachine> State<S> {
             alarms: Alarm::LATER.into_iter().filter_map(active).collect(),
             sync: self.health.observed.lock().disk.sync,
             memory: self.health.memory(),
+            digests: self.health.digests.lock().clone(),
         }
     }
 
@@ -110,7 +111,8 @@ impl<S: StateMachine> State<S> {
         let mut reports = self.health.reports.lock();
         let now = self.clock.now();
         self.health.may_lack_memory.fetch_or(diagnosis.findings.memory_critical.is_some(), Ordering::Relaxed);
-        self.inbox.control(NodeControl::Reported(from, now.mono, report.vitals(&diagnosis)));
+        let vitals = report.vitals(&diagnosis);
+        self.inbox.control(NodeControl::Reported(from, now.mono, vitals, diagnosis.digests.clone()));
         if members.iter().next().is_none() {
             // This node has not loaded its members yet. The next report can take long.
             reports.insert(from, (now.mono, report, diagnosis));
@@ -146,7 +148,7 @@ impl<S: StateMachine> State<S> {
     /// Passes the last health reports to a loop that has just started.
     pub(crate) fn repeat_reports(&self) {
         for (id, (at, report, diagnosis)) in self.health.reports.lock().iter() {
-            self.inbox.control(NodeControl::Reported(*id, *at, report.vitals(diagnosis)));
+            self.inbox.control(NodeControl::Reported(*id, *at, report.vitals(diagnosis), Vec::new()));
         }
     }
 

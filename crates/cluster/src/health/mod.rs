@@ -13,4 +13,5 @@ mod members;
 pub(crate) mod memory;
 pub(crate) mod monitor;
 pub(crate) mod report;
+mod stalls;
 pub(crate) mod state;

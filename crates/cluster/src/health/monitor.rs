@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use base::Mono;
 use base::machine::StateMachine;
-use tokio::time::{MissedTickBehavior, interval};
 
-use crate::health::alarms::AlarmKind;
+use crate::clock::interval;
+use crate::health::alarms::{Alarm, AlarmKind};
 use crate::health::contacts::{BrokenLinks, OneWay, log_silent};
 use crate::health::disk::{DiskMonitor, SpaceLimits, check_disk, wait_for_check, who_lacks_room};
-use crate::health::exchange::{report_changes, report_to_all};
+use crate::health::exchange::{announce, report_changes, report_to_all};
 use crate::health::members::{ClusterSample, MemberMonitor, judge_as_leader};
+use crate::health::stalls::Stalls;
 use crate::state::State;
 use crate::status::Stage;
 
@@ -35,12 +36,12 @@ const ALARM_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
     let mut due = interval(state.peers.config.health_interval.to_std());
     let mut look = interval(POLL_INTERVAL);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut silent = BTreeMap::new();
     let mut one_way = OneWay::default();
     let mut broken = BrokenLinks::default();
     let mut status = state.published.status.subscribe();
     let mut members = MemberMonitor::default();
+    let mut stalls = Stalls::default();
     loop {
         let (is_due, planned) = tokio::select! {
             planned = due.tick() => (true, planned),
@@ -58,6 +59,9 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
             report_changes(&state);
         }
         let late = planned.elapsed();
+        if !is_due {
+            announce(&state, Alarm::Stalling, stalls.on_timer(POLL_INTERVAL, late));
+        }
         if late >= PAUSE_MIN {
             if !is_due {
                 let ms = late.as_millis();

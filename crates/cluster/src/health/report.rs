@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base::codec::{Malformed, Reader, Write};
 use base::{Incarnation, Index, Millis, ScheduleTime, ShardId, Term};
+use replica::digests::Digests;
 use replica::observations::Findings;
 use replica::triage::Vitals;
 use replica::{Configuration, Member, Progress, ShardStatus};
@@ -102,11 +103,17 @@ pub(crate) struct Diagnosis {
     pub(crate) sync: Option<Millis>,
     /// Memory in use, in bytes.
     pub(crate) memory: Option<u64>,
+    /// See [`replica::Replica::digests`].
+    pub(crate) digests: Vec<Digests>,
 }
 
 impl Diagnosis {
     pub(crate) fn is_hung(&self) -> bool {
-        self.alarms.iter().any(|(alarm, ..)| *alarm == Alarm::DiskHung)
+        self.has(Alarm::DiskHung)
+    }
+
+    fn has(&self, wanted: Alarm) -> bool {
+        self.alarms.iter().any(|(alarm, ..)| *alarm == wanted)
     }
 }
 
@@ -141,6 +148,7 @@ impl Report {
             is_hung: diagnosis.is_hung(),
             is_full: self.has(AlarmKind::SpaceCritical),
             is_damaged: diagnosis.findings.damage.is_some(),
+            is_stalling: diagnosis.has(Alarm::Stalling),
         }
     }
 
@@ -189,6 +197,14 @@ impl Report {
         more.put_option(diagnosis.memory);
         findings.snapshot_bytes.into_iter().for_each(|needed| more.put_varint(needed));
         bytes.put_bytes(&more);
+        bytes.put_varint(diagnosis.digests.len() as u64);
+        for digests in &diagnosis.digests {
+            bytes.put_varint(digests.len() as u64);
+            for (index, digest) in digests {
+                bytes.put_varint(index.0);
+                bytes.put_u64(*digest);
+            }
+        }
         bytes
     }
 
@@ -247,6 +263,11 @@ impl Report {
                 (diagnosis.sync, diagnosis.memory) = (more.option()?.map(Millis), more.option()?);
             }
             diagnosis.findings.snapshot_bytes = (!more.is_empty()).then(|| more.varint()).transpose()?;
+        }
+        // Versions before 0.6 end here.
+        for _ in 0..if reader.is_empty() { 0 } else { count(&mut reader)? } {
+            let digests = (0..count(&mut reader)?).map(|_| Ok((Index(reader.varint()?), reader.u64()?)));
+            diagnosis.digests.push(digests.collect::<Result<_, Malformed>>()?);
         }
         // Newer versions may append fields.
         let report = Report {
@@ -361,17 +382,24 @@ mod tests {
             memory_critical: Some(("71 of 100 MiB".into(), Millis(6))),
         };
         let alarms = Alarm::LATER.map(|alarm| (alarm, alarm.name().to_owned(), Millis(7))).to_vec();
-        let diagnosis = Diagnosis { findings, alarms, sync: Some(Millis(8)), memory: Some(1 << 30) };
+        let digests = vec![Digests::from([(Index(9), u64::MAX)]), Digests::new()];
+        let diagnosis = Diagnosis { findings, alarms, sync: Some(Millis(8)), memory: Some(1 << 30), digests };
         let bytes = report.encode(&diagnosis);
         let whole = Ok((report.clone(), diagnosis.clone()));
         assert_eq!(Report::decode(&bytes), whole);
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
         assert_eq!(Report::decode(&later), whole, "a newer version may append fields");
         let read = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok());
+        let diagnosis = Diagnosis { digests: Vec::new(), ..diagnosis };
+        let without_digests = (report.clone(), diagnosis.clone());
         let findings = Findings { snapshot_bytes: None, ..diagnosis.findings };
         let diagnosis = Diagnosis { findings, sync: None, memory: None, ..diagnosis };
         let older = (Report { measured: Measured::default(), notes: Arc::default(), ..report }, diagnosis);
-        assert_eq!(read.collect::<Vec<_>>(), [older], "only the report of an older version is shorter");
+        assert_eq!(
+            read.collect::<Vec<_>>(),
+            [older, without_digests],
+            "only the report of an older version is shorter"
+        );
         assert!(!is_late(Millis(10), Millis(5)) && is_late(Millis(11), Millis(5)));
     }
 }

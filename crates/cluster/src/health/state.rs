@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use base::Mono;
 use parking_lot::Mutex;
+use replica::digests::Digests;
 use replica::time::Agreement;
 use replica::triage::DiskHealth;
 use storage::identity::Identity;
@@ -31,6 +32,8 @@ pub(crate) struct HealthState {
     /// Receives the notes of each health report of another member.
     pub(crate) on_notes: OnceLock<Box<dyn Fn(&[u8]) + Send + Sync>>,
     pub(crate) observed: Mutex<Observed>,
+    /// The digests of the shards at the last tick.
+    pub(crate) digests: Mutex<Vec<Digests>>,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
     /// The disk space that the last offered snapshot needs, in bytes, if this node lacked it.

@@ -57,7 +57,7 @@ async fn form_cluster<S: StateMachine>(
     let mut waiting = Reminder::default();
     let mut greeted = Vec::new();
     let mut asking: Option<tokio::task::JoinHandle<()>> = None;
-    let mut interval = tokio::time::interval(GREETING_INTERVAL);
+    let mut interval = crate::clock::interval(GREETING_INTERVAL);
     loop {
         let now: Mono = state.clock.now().mono;
         let steps = tokio::select! {

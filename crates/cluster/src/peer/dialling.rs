@@ -15,9 +15,10 @@ use bytes::Bytes;
 use replica::transfer::Receipt;
 use replica::{Event, Member, NodeControl, Reply, Unavailable};
 use tokio::sync::watch;
-use tokio::time::{interval, sleep};
+use tokio::time::sleep;
 
 use crate::admin::action::Retired;
+use crate::clock::interval;
 use crate::events::{Draft, Level};
 use crate::health::exchange::{report_to, report_to_all};
 use crate::peer::connection::{Connection, Failure, dial, next_frame, refused, resolve};

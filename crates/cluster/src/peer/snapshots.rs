@@ -34,8 +34,10 @@ const BYTES_PER_SECOND_MAX: f64 = (32 << 20) as f64;
 /// Longest time without progress before a transfer is aborted.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Slowest rate at which the receiver verifies and installs a snapshot before it answers the last piece.
-const INSTALL_BYTES_PER_SECOND_MIN: u64 = 2 << 20;
+/// How long the receiver may verify and install a snapshot before it answers the last piece: this time, and the size at
+/// this rate. Another snapshot would take a slow member just as long, and a broken connection ends the wait at once.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+const INSTALL_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 
 /// Pause after a failed transfer before the next one to the same member.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -143,8 +145,8 @@ async fn try_send<S: StateMachine>(
     let mut begun = (tokio::time::Instant::now(), 0);
     link.put_chunk(snapshot.first());
     loop {
-        let to_install = if snapshot.sent() == length { length / INSTALL_BYTES_PER_SECOND_MIN } else { 0 };
-        let longest = PROGRESS_TIMEOUT + Duration::from_secs(to_install);
+        let to_install = INSTALL_TIMEOUT + Duration::from_secs(length / INSTALL_BYTES_PER_SECOND_MIN);
+        let longest = if snapshot.sent() == length { to_install } else { PROGRESS_TIMEOUT };
         let Ok(Some(receipt)) = timeout(longest, receipts.recv()).await else { return Ok(false) };
         match snapshot.interpret(receipt) {
             Receipt::Arrived(count) => {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{Index, ScheduleTime};
+use base::Index;
 
 use crate::format::events::EventBuffer;
 use crate::rules::annotate::Annotation;
@@ -13,6 +13,7 @@ use crate::task::context::{Context, TaskObserver};
 use crate::task::store::TaskStore;
 use crate::types::batches::RoomLimit;
 use crate::types::bulk::{BulkId, Hold};
+use crate::types::callbacks::Resend;
 use crate::types::create::Create;
 use crate::types::id::{TaskId, TaskKey};
 use crate::types::op::Op;
@@ -110,12 +111,13 @@ impl<'a> TaskRecords<'a> {
         self.store.live(tenant, task).is_some()
     }
 
-    /// Returns the slice of a task that ended at the time `ended`. `None` if its retention time is over.
-    pub(super) fn slice_of(&self, tenant: &str, command: &str, task: TaskKey, ended: ScheduleTime) -> Option<u32> {
-        let store = &*self.store;
-        match store.ended().redrivable.get(&task.0) {
-            Some(place) => Some(place.slice).filter(|_| *place.queue.tenant == *tenant),
-            None => store.queue_id(tenant, command).and_then(|queue| store.slice_of_completed(queue, ended)),
+    /// Returns the slice of an ended task. `None` if its retention time is over.
+    pub(super) fn slice_of(&self, resend: &Resend<'_>) -> Option<u32> {
+        let (store, Resend { tenant, command, task, ended, slice, .. }) = (&*self.store, *resend);
+        match (store.ended().redrivable.get(&task.0), slice) {
+            (Some(place), _) => Some(place.slice).filter(|_| *place.queue.tenant == *tenant),
+            (None, Some(number)) => store.ended().slices.iter().any(|slice| slice.number == number).then_some(number),
+            (None, None) => store.queue_id(tenant, command).and_then(|queue| store.slice_of_completed(queue, ended)),
         }
     }
 

@@ -282,12 +282,12 @@ impl Callbacks {
     }
 
     fn resend(&mut self, resend: &Resend<'_>, records: &mut TaskRecords<'_>) -> Result<(), Rejection> {
-        let Resend { tenant, command, task, ending, url, ended } = *resend;
+        let Resend { tenant, command, task, ending, url, ended, .. } = *resend;
         if records.is_live(tenant, task) {
             return Err(Rejection::NotEnded);
         }
         let row = self.next_row.filter(|_| !url.is_empty()).ok_or(Rejection::NoCallback)?;
-        let slice = Some(records.slice_of(tenant, command, task, ended).ok_or(Rejection::NotLive)?);
+        let slice = Some(records.slice_of(resend).ok_or(Rejection::NotLive)?);
         let ctx = &mut records.context();
         let callback = Callback {
             task: ctx.ids.id(task.0),

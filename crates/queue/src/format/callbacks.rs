@@ -67,6 +67,7 @@ const RESEND: u8 = 4;
 const ADOPT: u8 = 5;
 const KEEP: u8 = 6;
 const RESTART: u8 = 7;
+const RESEND_FROM_SLICE: u8 = 8;
 
 impl<'a> CallbackOp<'a> {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -90,11 +91,12 @@ impl<'a> CallbackOp<'a> {
                 bytes.put_varint(end.ended_at.0);
                 bytes.put_bytes(end.record);
             }
-            CallbackOp::Resend(Resend { tenant, command, task, ending, url, ended }) => {
-                bytes.put_u8(RESEND);
+            CallbackOp::Resend(Resend { tenant, command, task, ending, url, ended, slice }) => {
+                bytes.put_u8(if slice.is_some() { RESEND_FROM_SLICE } else { RESEND });
                 put_id(&CallbackId { task: *task, ending: *ending }, bytes);
                 [tenant, command, url].into_iter().for_each(|text| bytes.put_bytes(text.as_bytes()));
                 bytes.put_varint(ended.0);
+                slice.iter().for_each(|slice| bytes.put_varint(u64::from(*slice)));
             }
             CallbackOp::Adopt => bytes.put_u8(ADOPT),
             CallbackOp::Keep { id, record } => {
@@ -126,13 +128,14 @@ impl<'a> CallbackOp<'a> {
                 ended_at: Index(r.varint()?),
                 record: r.bytes()?,
             }),
-            RESEND => CallbackOp::Resend(Resend {
+            RESEND | RESEND_FROM_SLICE => CallbackOp::Resend(Resend {
                 task: id.task,
                 ending: id.ending,
                 tenant: r.text()?,
                 command: r.text()?,
                 url: r.text()?,
                 ended: ScheduleTime(r.varint()?),
+                slice: (kind == RESEND_FROM_SLICE).then(|| r.narrow()).transpose()?,
             }),
             KEEP => CallbackOp::Keep { id, record: r.bytes()? },
             RESTART => CallbackOp::Restart(id),

@@ -74,6 +74,8 @@ const MIRROR: u8 = 62;
 const PUT_VALUE: u8 = 70;
 const DELETE_VALUES: u8 = 71;
 const PUBLISH: u8 = 72;
+const ADOPT_RULES: u8 = 80;
+const COUNT_OUTAGE: u8 = 81;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -248,6 +250,11 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(CONFIGURE);
             policy.encode(bytes);
         }
+        Op::AdoptRules => bytes.put_u8(ADOPT_RULES),
+        Op::CountOutage(length) => {
+            bytes.put_u8(COUNT_OUTAGE);
+            bytes.put_varint(length.0);
+        }
         Op::PostponeDeletion(by) => {
             bytes.put_u8(POSTPONE_DELETION);
             bytes.put_varint(by.0);
@@ -394,6 +401,8 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         BATCH => Op::Batch(BatchOp::decode(r)?),
         OUTBOX => Op::Outbox(OutboxOp::decode(r)?),
         CONFIGURE => Op::Configure(Policy::decode(r)?),
+        ADOPT_RULES => Op::AdoptRules,
+        COUNT_OUTAGE => Op::CountOutage(Millis(r.varint()?)),
         POSTPONE_DELETION => Op::PostponeDeletion(Millis(r.varint()?)),
         ALLOW_PAGING => Op::AllowPaging { head: r.narrow()? },
         SPREAD_IF_NEW => Op::SpreadIfNew { tenant: r.text()?, command: r.text()?, shards: r.narrow()? },
@@ -447,7 +456,8 @@ pub fn tenant(bytes: &[u8]) -> Option<&str> {
     let mut reader = Reader::new(bytes);
     let r = &mut reader;
     match r.u8().ok()? {
-        ALLOW_PAGING | CONFIGURE | CONSERVE | FORGET_SESSIONS | OUTBOX | POSTPONE_DELETION | RESET_TIME => return None,
+        ADOPT_RULES | ALLOW_PAGING | CONFIGURE | CONSERVE | COUNT_OUTAGE | FORGET_SESSIONS | OUTBOX
+        | POSTPONE_DELETION | RESET_TIME => return None,
         CALLBACK => {
             let CallbackOp::Resend(resend) = CallbackOp::decode(r).ok()? else { return None };
             return Some(resend.tenant);

@@ -33,6 +33,8 @@ pub(crate) struct EventBuffer {
     pub(crate) place: u32,
     /// Whether an entry was applied since the state was restored.
     pub(crate) has_begun: bool,
+    /// A hash of all events of tasks since [`crate::Op::AdoptRules`], with 63 bits. It is replicated.
+    pub(crate) digest: u64,
 }
 
 impl EventBuffer {

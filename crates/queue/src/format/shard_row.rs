@@ -1,8 +1,8 @@
 //! The only row of the table `shard`: the clocks, counters and settings of a shard.
 
 use base::codec::{Malformed, Reader};
-use base::rows::{Changes, RowSource, Unreadable, Value};
-use base::{LeaseTime, ScheduleTime, ShardId, Stamps};
+use base::rows::{Changes, Row, RowSource, Unreadable, Value};
+use base::{LeaseTime, Millis, ScheduleTime, ShardId, Stamps};
 
 use crate::format::tables::SHARD;
 use crate::types::history::Terms;
@@ -40,6 +40,10 @@ pub(crate) struct ShardRow {
     pub(crate) value_expiry: Option<LeaseTime>,
     /// The number of the last message of any channel.
     pub(crate) last_message: u64,
+    /// The sum of all [`crate::Op::CountOutage`].
+    pub(crate) outages: Millis,
+    /// The digest of the transitions since [`crate::Op::AdoptRules`]. `None` before it.
+    pub(crate) digest: Option<u64>,
 }
 
 impl ShardRow {
@@ -66,6 +70,8 @@ impl ShardRow {
             row.added_number(Some(self.value_version).filter(|version| *version > 0));
             row.added_number(self.value_expiry.map(|time| time.0));
             row.added_number(Some(self.last_message).filter(|number| *number > 0));
+            row.added_number(Some(self.outages.0).filter(|outages| *outages > 0));
+            row.added_number(self.digest);
         });
     }
 
@@ -74,28 +80,32 @@ impl ShardRow {
         rows: &mut dyn RowSource,
         mut restore: impl FnMut(ShardRow) -> Result<(), Malformed>,
     ) -> Result<(), Unreadable> {
-        rows.for_each(SHARD, &mut |_, _, row| {
-            let mut r = row.reader();
-            restore(ShardRow {
-                shard: ShardId(r.narrow()?),
-                clocks: Stamps { lease: LeaseTime(r.number()?), schedule: ScheduleTime(r.number()?) },
-                next_place: r.number()?,
-                next_slice: r.narrow()?,
-                live_tasks: r.number()?,
-                policy: Policy::decode(&mut Reader::new(r.maybe_bytes()?.ok_or(Malformed)?))?,
-                terms: Terms::decode(r.maybe_bytes()?.unwrap_or_default())?,
-                next_callback: r.added_number()?,
-                batches: if r.is_empty() { None } else { r.maybe_bytes()?.map(Vec::from) },
-                first_session_task: r.added_number()?,
-                records_instances: r.added_number()?.is_some(),
-                keeps_callbacks: r.added_number()?.is_some(),
-                is_conserving: r.added_number()?.is_some(),
-                forgotten_sessions: r.added_number()?,
-                paging_head: r.added_number()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
-                value_version: r.added_number()?.unwrap_or(0),
-                value_expiry: r.added_number()?.map(LeaseTime),
-                last_message: r.added_number()?.unwrap_or(0),
-            })
+        rows.for_each(SHARD, &mut |_, _, row| restore(ShardRow::decode(row)?))
+    }
+
+    pub(crate) fn decode(row: Row<'_>) -> Result<ShardRow, Malformed> {
+        let mut r = row.reader();
+        Ok(ShardRow {
+            shard: ShardId(r.narrow()?),
+            clocks: Stamps { lease: LeaseTime(r.number()?), schedule: ScheduleTime(r.number()?) },
+            next_place: r.number()?,
+            next_slice: r.narrow()?,
+            live_tasks: r.number()?,
+            policy: Policy::decode(&mut Reader::new(r.maybe_bytes()?.ok_or(Malformed)?))?,
+            terms: Terms::decode(r.maybe_bytes()?.unwrap_or_default())?,
+            next_callback: r.added_number()?,
+            batches: if r.is_empty() { None } else { r.maybe_bytes()?.map(Vec::from) },
+            first_session_task: r.added_number()?,
+            records_instances: r.added_number()?.is_some(),
+            keeps_callbacks: r.added_number()?.is_some(),
+            is_conserving: r.added_number()?.is_some(),
+            forgotten_sessions: r.added_number()?,
+            paging_head: r.added_number()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
+            value_version: r.added_number()?.unwrap_or(0),
+            value_expiry: r.added_number()?.map(LeaseTime),
+            last_message: r.added_number()?.unwrap_or(0),
+            outages: Millis(r.added_number()?.unwrap_or(0)),
+            digest: r.added_number()?,
         })
     }
 }

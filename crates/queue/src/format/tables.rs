@@ -155,7 +155,10 @@ pub(crate) const TABLES: &[Table] = &[
     Table {
         name: "slices",
         sliced: false,
-        columns: columns! { ending INTEGER, closes INTEGER, last_keyed INTEGER, drops INTEGER NULL },
+        columns: columns! {
+            ending INTEGER, closes INTEGER, last_keyed INTEGER, drops INTEGER NULL, opens INTEGER NULL,
+            held_until INTEGER NULL,
+        },
         indexes: &[],
     },
     Table { name: "epochs", sliced: false, columns: columns! { incarnation INTEGER }, indexes: &[] },
@@ -167,7 +170,8 @@ pub(crate) const TABLES: &[Table] = &[
             live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
             first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
             conserving INTEGER NULL, forgotten_sessions INTEGER NULL, paging_head INTEGER NULL,
-            value_version INTEGER NULL, value_expiry INTEGER NULL, last_message INTEGER NULL,
+            value_version INTEGER NULL, value_expiry INTEGER NULL, last_message INTEGER NULL, outages INTEGER NULL,
+            digest INTEGER NULL,
         },
         indexes: &[],
     },

@@ -30,11 +30,14 @@ pub const V0_4: Version = (0, 4);
 /// Version 0.5.
 pub const V0_5: Version = (0, 5);
 
+/// Version 0.6.
+pub const V0_6: Version = (0, 6);
+
 /// The version that can apply every operation.
-pub const NEWEST: Version = V0_5;
+pub const NEWEST: Version = V0_6;
 
 /// The versions after [`ALWAYS`], ascending.
-pub const LATER: [Version; 2] = [V0_4, V0_5];
+pub const LATER: [Version; 3] = [V0_4, V0_5, V0_6];
 
 /// The version of a schedule's start, end and overlap. They are in its rule, which only leaders read.
 pub const TIMETABLE_SINCE: Version = V0_4;
@@ -83,6 +86,7 @@ impl Op<'_> {
             | Op::DeleteValues(_)
             | Op::Publish { .. }
             | Op::ForgetSessions { .. } => V0_5,
+            Op::AdoptRules | Op::CountOutage(_) => V0_6,
             Op::SetOwned(owned) => owned.schedules.iter().map(|(_, set)| set.task.since()).fold(V0_5, Version::max),
             Op::Create(create) => create.since(),
             Op::BulkStart(start) => latest([(start.is_checked, V0_5)]),
@@ -250,7 +254,8 @@ impl Rate {
 impl CallbackOp<'_> {
     fn since(&self) -> Version {
         match self {
-            CallbackOp::Begin | CallbackOp::Retry { .. } | CallbackOp::End(_) | CallbackOp::Resend(_) => ALWAYS,
+            CallbackOp::Begin | CallbackOp::Retry { .. } | CallbackOp::End(_) => ALWAYS,
+            CallbackOp::Resend(resend) => latest([(resend.slice.is_some(), V0_6)]),
             CallbackOp::Adopt | CallbackOp::Keep { .. } => V0_4,
             CallbackOp::Restart(_) => RESTART_SINCE,
         }

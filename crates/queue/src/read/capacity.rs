@@ -150,6 +150,8 @@ impl Capacity<'_> {
             paged_tasks: tasks.paged.tasks,
             staying_tasks: self.store.staying_tasks(),
             wants_paging: self.store.wants_paging(),
+            has_old_rules: !self.store.has_adopted(),
+            slices: self.store.ended().slices.len(),
             retried_tasks: in_memory.errors,
             waiting_tasks: batches.waiting as u64 + held.tasks,
             unstarted_bytes: (batches.bytes + self.features.observers.outbox.bytes) as u64 + held.bytes + dormant,

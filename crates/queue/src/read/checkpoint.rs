@@ -1,15 +1,18 @@
 //! Finds the parts of a shard's checkpoint that can contain the tasks of a list.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use base::codec::Malformed;
 use base::rows::{Projection, Row, RowView, RowWriter, Scan, TableId, Value};
-use base::{Incarnation, LeaseTime, ScheduleTime, ShardId, Stamps};
+use base::{Incarnation, ScheduleTime, ShardId, Stamps};
 
+use crate::format::shard_row::ShardRow;
 use crate::format::tables::{COMPLETED, DEAD, EPOCHS, FAILED, LIVE, SHARD, SLICES, TABLES};
-use crate::read::filter::Filter;
+use crate::read::filter::{Filter, RetainedBy};
 use crate::read::order::{KEY_END, Order, Search};
+use crate::state::deadlines::delay_clocks;
+use crate::state::slice::{Slice, ended_between};
 use crate::types::id::{TaskId, TaskKey};
 use crate::types::task_state::State;
 
@@ -36,6 +39,7 @@ pub enum Unlisted<E> {
 pub(super) struct ShardReader<'a, L: ?Sized> {
     pub(super) id: ShardId,
     pub(super) look: &'a mut L,
+    /// The clocks on which its delayed tasks wait.
     pub(super) clocks: Stamps,
     pub(super) epochs: Vec<(u64, u64)>,
     /// The range of keys of tasks created in the requested period. The end is exclusive.
@@ -48,12 +52,8 @@ impl<L: RowView + ?Sized> ShardReader<'_, L> {
         let damaged = |table, key| Unlisted::Damaged { shard: id, table, key };
         // The row is missing before the first save.
         if let Some(shard) = self.look.row(SHARD, 0, 0)? {
-            let mut row = Row(&shard).reader();
-            let mut clocks = || -> Result<Stamps, Malformed> {
-                row.number()?;
-                Ok(Stamps { lease: LeaseTime(row.number()?), schedule: ScheduleTime(row.number()?) })
-            };
-            self.clocks = clocks().map_err(|Malformed| damaged(SHARD, 0))?;
+            let row = ShardRow::decode(Row(&shard)).map_err(|Malformed| damaged(SHARD, 0))?;
+            self.clocks = delay_clocks(row.clocks, row.outages);
         }
         let mut epochs = Vec::new();
         let mut bad = None;
@@ -121,30 +121,25 @@ impl<L: RowView + ?Sized> ShardReader<'_, L> {
     /// Returns the slices of a table that can contain matching tasks.
     pub(super) fn slices(&mut self, table: TableId, filter: &Filter) -> Result<Vec<u32>, Unlisted<L::Error>> {
         let mut slices = self.look.slices(table)?;
-        let Some(range) = filter.finished.as_ref().filter(|_| table != LIVE) else { return Ok(slices) };
-        let mut closes: BTreeMap<u32, u64> = BTreeMap::new();
-        // Slices of queues with a retention time of their own. Their tasks may have ended at any time.
-        let mut own: BTreeSet<u32> = BTreeSet::new();
-        let wanted = [0, 1, TABLES[usize::from(SLICES)].column("drops")].map(Projection::Value);
+        if table == LIVE || (filter.finished.is_none() && filter.retained_by.is_none()) {
+            return Ok(slices);
+        }
+        let wanted: Vec<_> = (0..TABLES[usize::from(SLICES)].columns.len()).map(Projection::Value).collect();
+        let (shard, mut all) = (self.id, Vec::new());
         self.look.scan(&all_of(SLICES, &wanted), &mut |_, key, row| {
-            let mut row = row.reader();
-            if let (Ok(of), Ok(time), Ok(drops), Ok(slice)) =
-                (row.number(), row.number(), row.maybe_number(), u32::try_from(key))
-                && of == u64::from(table)
-            {
-                match drops {
-                    None => drop(closes.insert(slice, time)),
-                    Some(_) => drop(own.insert(slice)),
-                }
-            }
+            all.push(Slice::read(key, row).map_err(|Malformed| Unlisted::Damaged { shard, table: SLICES, key }));
             ControlFlow::Continue(())
         })?;
-        // A slice begins when the previous one closes, or later.
-        slices.retain(|slice| {
-            let begins = closes.range(..slice).next_back().map_or(0, |(_, closes)| *closes);
-            let ends = closes.get(slice).copied().unwrap_or(u64::MAX);
-            own.contains(slice) || (begins <= *range.end() && *range.start() < ends)
-        });
+        let all = all.into_iter().collect::<Result<Vec<_>, Unlisted<L::Error>>>()?;
+        let (first, last) = filter.finished.clone().unwrap_or(0..=u64::MAX).into_inner();
+        let is_retained_so = |slice: &&Slice| match filter.retained_by {
+            None => true,
+            Some(RetainedBy::Settings) => slice.drops.is_none(),
+            Some(RetainedBy::PolicyUntil(time)) => slice.drops.is_some_and(|drops| drops <= time),
+        };
+        let matching = ended_between(&all, table, (ScheduleTime(first), ScheduleTime(last))).filter(is_retained_so);
+        let matching: BTreeSet<u32> = matching.map(|slice| slice.number).collect();
+        slices.retain(|slice| matching.contains(slice));
         Ok(slices)
     }
 

@@ -46,6 +46,8 @@ pub struct Filter {
     pub created: Option<RangeInclusive<u64>>,
     /// The end time, in milliseconds since the Unix epoch.
     pub finished: Option<RangeInclusive<u64>>,
+    /// What decides on the retention of an ended task.
+    pub retained_by: Option<RetainedBy>,
     /// The time at which the task becomes ready, in milliseconds since the Unix epoch.
     pub run_at: Option<RangeInclusive<u64>>,
     /// The idempotency key.
@@ -60,6 +62,15 @@ pub struct Filter {
     pub labels: BTreeSet<(Box<str>, Box<str>)>,
     /// The payload. A list reads it only for tasks that meet the other conditions.
     pub payload: PayloadFilter,
+}
+
+/// The source of a task's retention time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetainedBy {
+    /// The current settings.
+    Settings,
+    /// The policy that its queue had when it ended. The retention is over at this time or earlier.
+    PolicyUntil(base::ScheduleTime),
 }
 
 impl Filter {
@@ -79,6 +90,7 @@ impl Filter {
             attempts: None,
             created: None,
             finished: None,
+            retained_by: None,
             run_at: None,
             idempotency_key: None,
             error_part: None,

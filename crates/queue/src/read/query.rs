@@ -140,6 +140,9 @@ pub(crate) fn answer(
             let repeats = operations.iter().map(|bytes| codec::decode(bytes).is_ok_and(|op| capacity.is_repeat(&op)));
             (Answer::Repeats(repeats.collect()), None)
         }
+        Query::KeyEnds(keys) => {
+            (Answer::KeyEnds(keys.iter().map(|(task, scope)| store.key_end(*task, scope)).collect()), None)
+        }
         Query::Differs(operation) => {
             let differs = match codec::decode(operation) {
                 Ok(Op::Declare(declare)) => Ok(!owners.is_in_effect(&declare)),

@@ -166,7 +166,7 @@ pub(super) fn stats(store: &TaskStore, queue: &Queue) -> QueueStats {
         depth: queue.depth(),
         totals: queue.counters.totals,
         oldest_ready: heads.chain(of_keys).map(|slot| store.tasks().get(slot).updated_at).min(),
-        next_due: queue.delayed.next(store.clocks()),
+        next_due: queue.delayed.next(store.delay_clocks()),
         consumers: queue.holders.workers(),
         pause: queue.pause.as_ref().map(|pause| pause.view.clone()),
         policy: queue.limiter.as_ref().filter(|_| !queue.is_mirror()).map(|limiter| limiter.view.clone()),

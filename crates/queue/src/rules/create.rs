@@ -58,7 +58,7 @@ pub(crate) fn create(
     let id = store.id(key.0);
     let due = match create.schedule {
         ReadyAt::Now | ReadyAt::After(Millis(0)) => None,
-        ReadyAt::After(delay) => Some(Due::Lease(store.clocks().lease + delay)),
+        ReadyAt::After(delay) => Some(store.due_after(delay)),
         ReadyAt::At(time) => (time > store.clocks().schedule).then_some(Due::Schedule(time)),
     };
     let max_attempts = max_attempts.clamp(1, ATTEMPTS_MAX);

@@ -1,6 +1,7 @@
 //! Deletes tasks before their retention time is over.
 
 use crate::format::tables::{COMPLETED, DEAD};
+use crate::state::slice::ended_between;
 use crate::state::task::{Slot, Stage};
 use crate::task::context::TaskObserver;
 use crate::task::store::TaskStore;
@@ -66,11 +67,7 @@ pub(crate) fn discard(
     if store.ended().redrivable.contains_key(&task.0) {
         return Err(Rejection::RecordChanged);
     }
-    // General slices are ordered by time, and each takes the tasks that ended before it closed. Any of the others may
-    // have the task.
-    let mut has_general = false;
-    let slices = store.ended().slices.iter().filter(|slice| slice.table == COMPLETED && finished_at < slice.closes);
-    let slices = slices.filter(|slice| slice.drops.is_some() || !std::mem::replace(&mut has_general, true));
+    let slices = ended_between(&store.ended().slices, COMPLETED, (finished_at, finished_at));
     let slices: Vec<u32> = slices.map(|slice| slice.number).collect();
     if slices.is_empty() {
         return Err(Rejection::NotLive);

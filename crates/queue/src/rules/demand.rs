@@ -90,6 +90,8 @@ impl Op<'_> {
             | Op::Configure(_)
             | Op::Conserve(_)
             | Op::AllowPaging { .. }
+            | Op::AdoptRules
+            | Op::CountOutage(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime => Demand::Nothing,
         }

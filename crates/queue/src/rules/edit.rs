@@ -63,7 +63,7 @@ pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>, saved: Saved) -> Resu
     let due = match (edit.schedule, &store.tasks().get(slot).stage) {
         (None, Stage::Delayed(due)) => Some(*due),
         (None | Some(ReadyAt::Now), _) => None,
-        (Some(ReadyAt::After(delay)), _) => (delay.0 > 0).then(|| Due::Lease(store.clocks().lease + delay)),
+        (Some(ReadyAt::After(delay)), _) => (delay.0 > 0).then(|| store.due_after(delay)),
         (Some(ReadyAt::At(time)), _) => (time > store.clocks().schedule).then_some(Due::Schedule(time)),
     };
     store.reschedule(slot, priority, due);

@@ -2,7 +2,7 @@
 
 use base::{LeaseTime, Millis};
 
-use crate::state::task::{Due, Slot, Task};
+use crate::state::task::{Slot, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::lifecycle::{AttemptEnd, Ending};
@@ -183,7 +183,7 @@ fn release(
         ..HistoryNote::default()
     };
     store.note(slot, HistoryKind::Released, &note);
-    store.give_back(slot, delay.map(|delay| Due::Lease(store.clocks().lease + delay)));
+    store.give_back(slot, delay.map(|delay| store.due_after(delay)));
     Ok(Outcome::Released)
 }
 

@@ -10,7 +10,7 @@ use crate::state::dirty::SaveState;
 use crate::state::ended::Redrivable;
 use crate::state::extras::Extras;
 use crate::state::packed::Field;
-use crate::state::task::{Due, Slot, Task};
+use crate::state::task::{Slot, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::idempotency::Duplicate;
@@ -141,7 +141,7 @@ fn revive(
         cancel_requested: false,
         saving: SaveState::default(),
     };
-    let due = (redrive.delay > Millis(0)).then(|| Due::Lease(store.clocks().lease + redrive.delay));
+    let due = (redrive.delay > Millis(0)).then(|| store.due_after(redrive.delay));
     let slot = store.enter(task, due);
     let (from, to) = (Some(record.state), Some(store.tasks().get(slot).state()));
     let delay = Some(redrive.delay).filter(|delay| *delay > Millis(0));

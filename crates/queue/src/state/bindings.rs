@@ -24,8 +24,7 @@ pub(crate) struct Binding {
 /// Marks a binding without a window.
 pub(crate) const UNTIL_ENDED: LeaseTime = LeaseTime(i64::MAX as u64);
 
-/// The bound keys, by scope digest. A lookup checks whether the window is over. The order of binding is used only to
-/// remove expired keys.
+/// The bound keys, by scope digest. It can still have expired ones.
 pub(crate) struct KeyBindings {
     logs: KeyLogs,
     /// The places of the keys in `logs`, divided by the last byte of the scope. Each table grows on its own, so growth
@@ -49,11 +48,6 @@ impl KeyBindings {
         self.index.iter().map(HashTable::len).sum::<usize>() + self.until_ended.len()
     }
 
-    /// Returns the key if it is bound at `now`.
-    pub(crate) fn find(&self, scope: &[u8; 16], now: LeaseTime, window: Millis) -> Option<BoundKey> {
-        self.get(scope).filter(|bound| now < bound.since + window)
-    }
-
     /// Frees a key if it is bound to this task. Returns true if it was.
     pub(crate) fn unbind(&mut self, scope: &[u8; 16], task: u64) -> bool {
         self.get(scope).is_some_and(|bound| bound.task == task) && self.remove(scope).is_some()
@@ -66,7 +60,7 @@ impl KeyBindings {
         if binding.since == UNTIL_ENDED {
             self.until_ended.insert(scope, binding);
         } else {
-            let place = self.logs.push(binding.of(scope), window);
+            let place = self.logs.push(binding.of(scope, window));
             let rehash = |place: &KeyPlace| hash(&self.logs.get(*place).scope);
             self.index[table(&scope)].insert_unique(hash(&scope), place, rehash);
         }
@@ -87,7 +81,7 @@ impl KeyBindings {
 
     /// Returns when the next key expires.
     pub(crate) fn next_end(&self, window: Millis) -> Option<LeaseTime> {
-        let general = self.logs.first(None).map(|first| first.since + window);
+        let general = self.logs.first(None).map(|first| first.end(window));
         general.into_iter().chain(self.logs.next_own_end().map(|(end, _)| end)).min()
     }
 
@@ -98,7 +92,7 @@ impl KeyBindings {
 
     /// All replicas must free the same keys: first those with the general window, then the others by their end.
     fn first_expired(&self, now: LeaseTime, window: Millis) -> Option<BoundKey> {
-        self.logs.first(None).filter(|first| first.since + window <= now).or_else(|| {
+        self.logs.first(None).filter(|first| first.end(window) <= now).or_else(|| {
             let (_, own) = self.logs.next_own_end().filter(|(end, _)| *end <= now)?;
             self.logs.first(Some(own))
         })
@@ -108,7 +102,7 @@ impl KeyBindings {
     pub(crate) fn get(&self, scope: &[u8; 16]) -> Option<BoundKey> {
         match self.index[table(scope)].find(hash(scope), |place| self.logs.get(*place).scope == *scope) {
             Some(place) => Some(self.logs.get(*place)),
-            None => self.until_ended.get(scope).map(|binding| binding.of(*scope)),
+            None => self.until_ended.get(scope).map(|binding| binding.of(*scope, None)),
         }
     }
 
@@ -129,8 +123,8 @@ impl KeyBindings {
 }
 
 impl Binding {
-    fn of(self, scope: [u8; 16]) -> BoundKey {
-        BoundKey { scope, task: self.task, body: first_half(&self.body), since: self.since }
+    fn of(self, scope: [u8; 16], window: Option<Millis>) -> BoundKey {
+        BoundKey { scope, task: self.task, body: first_half(&self.body), since: self.since, window }
     }
 }
 
@@ -206,8 +200,9 @@ mod tests {
             // Some steps are longer than the times in a page can differ.
             now = now + Millis(if random(0, 5_000) == 0 { 1 << 33 } else { random(1, 2) });
             let scope = scope(random(2, 3_000));
-            let known = plain.get(&scope).map(|(binding, _)| binding.of(scope));
-            assert_eq!(keys.find(&scope, now, GENERAL), known.filter(|known| now < known.since + GENERAL));
+            let known =
+                plain.get(&scope).map(|(binding, own)| binding.of(scope, own.filter(|_| binding.since != UNTIL_ENDED)));
+            assert_eq!(keys.get(&scope), known);
             if let Some(known) = known.filter(|_| random(3, 4) == 0) {
                 assert!(!keys.unbind(&scope, task) && keys.unbind(&scope, known.task));
                 plain.remove(&scope);

@@ -1,11 +1,13 @@
-//! Due times, ordered by time and then by task. Delays and leases use the lease clock, absolute start times the
-//! schedule clock.
+//! Due times, ordered by time and then by task. Leases use the lease clock, and absolute start times the schedule
+//! clock. Delays use the lease clock plus all outages, so they continue while no node runs, and ignore other steps of
+//! the wall clock.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use base::machine::NextDue;
-use base::{LeaseTime, ScheduleTime, Stamps};
+use base::{LeaseTime, Millis, ScheduleTime, Stamps};
 
 use crate::state::task::{Due, estimate};
 use crate::state::window::{Order, Position};
@@ -18,6 +20,13 @@ pub(crate) struct DueIndex {
     schedule: Heads<ScheduleTime>,
     /// Delayed and ready tasks that expire.
     pub(crate) expiries: BTreeSet<(ScheduleTime, u64)>,
+    /// The sum of all [`crate::Op::CountOutage`].
+    pub(crate) outages: Millis,
+}
+
+/// Returns the clocks on which delayed tasks wait.
+pub(crate) fn delay_clocks(clocks: Stamps, outages: Millis) -> Stamps {
+    Stamps { lease: clocks.lease + outages, ..clocks }
 }
 
 /// The delayed tasks of a queue.
@@ -97,7 +106,56 @@ fn merge<'a, T: Ord + Copy + 'a>(
     std::iter::from_fn(next).take(limit)
 }
 
+/// How long a task has been due, and its key. The most overdue task sorts first.
+type Overdue = (Reverse<Millis>, u64);
+
+/// Returns up to `limit` queues with due tasks. Half of them have become due last, so they wait for no backlog.
+fn due_queues<T: Ord + Copy>(heads: &Heads<T>, now: T, limit: usize) -> Vec<u32> {
+    let mut due = heads.range(..=(now, u64::MAX, u32::MAX)).map(|(_, _, queue)| *queue);
+    let mut queues: Vec<_> = due.by_ref().take(limit.div_ceil(2)).collect();
+    queues.extend(due.rev().take(limit / 2));
+    queues
+}
+
+/// Returns the due tasks of a queue in the order of their times, whatever their clocks.
+fn overdue(delayed: &Delayed, now: Stamps) -> impl Iterator<Item = Overdue> {
+    let delays = delayed.lease.range(..=(now.lease, u64::MAX));
+    let starts = delayed.schedule.range(..=(now.schedule, u64::MAX));
+    let mut delays = delays.map(move |(time, key)| (Reverse(now.lease - *time), *key)).peekable();
+    let mut starts = starts.map(move |(time, key)| (Reverse(now.schedule - *time), *key)).peekable();
+    std::iter::from_fn(move || {
+        delays.next_if(|delay| starts.peek().is_none_or(|start| delay < start)).or_else(|| starts.next())
+    })
+}
+
 impl DueIndex {
+    /// Returns the tasks whose deadlines an entry handles, the most overdue one first: up to `limit` leases, and rounds
+    /// of one delayed task per queue until there are `limit`.
+    ///
+    /// The choice depends only on these tasks and the next one of each queue and clock. Later ones may be on disk.
+    pub(crate) fn turns<'a>(
+        &self,
+        now: Stamps,
+        limit: usize,
+        of_queue: impl Fn(u32) -> &'a Delayed + Copy,
+    ) -> Vec<u64> {
+        if self.next(&now).is_none() {
+            return Vec::new();
+        }
+        let clocks = delay_clocks(now, self.outages);
+        let mut queues = BTreeSet::from_iter(due_queues(&self.delays, clocks.lease, limit));
+        queues.extend(due_queues(&self.schedule, clocks.schedule, limit));
+        let mut queues: Vec<_> = queues.into_iter().map(|queue| overdue(of_queue(queue), clocks)).collect();
+        let mut late = Vec::new();
+        while late.len() < limit && !queues.is_empty() {
+            queues.retain_mut(|tasks| tasks.next().map(|task| late.push(task)).is_some());
+        }
+        let leases = self.leases.range(..=(now.lease, u64::MAX)).take(limit);
+        late.extend(leases.map(|(time, key)| (Reverse(now.lease - *time), *key)));
+        late.sort_unstable();
+        late.into_iter().map(|(_, key)| key).collect()
+    }
+
     /// Returns the first `limit` delayed tasks of each clock that are due.
     pub(crate) fn first_delays<'a>(
         &self,
@@ -105,7 +163,7 @@ impl DueIndex {
         limit: usize,
         of_queue: impl Fn(u32) -> &'a Delayed + Copy,
     ) -> impl Iterator<Item = u64> {
-        let lease = merge(&self.delays, now.lease, limit, move |queue| &of_queue(queue).lease);
+        let lease = merge(&self.delays, now.lease + self.outages, limit, move |queue| &of_queue(queue).lease);
         lease.chain(merge(&self.schedule, now.schedule, limit, move |queue| &of_queue(queue).schedule))
     }
 
@@ -147,7 +205,7 @@ impl DueIndex {
 
     /// Returns the first deadline on the lease clock.
     fn first(&self) -> Option<(LeaseTime, u64)> {
-        let delay = self.delays.first().map(|(time, key, _)| (*time, *key));
+        let delay = self.delays.first().map(|(time, key, _)| (LeaseTime(time.0.saturating_sub(self.outages.0)), *key));
         self.leases.first().copied().into_iter().chain(delay).min()
     }
 

@@ -1,36 +1,18 @@
-//! What memory contains of ended tasks. `task::retention` defines slices.
+//! What memory contains of ended tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::Index;
 use base::codec::Malformed;
 use base::map::IdMap;
 use base::rows::TableId;
-use base::{Index, LeaseTime, Millis, ScheduleTime};
 
 use crate::format::record::{Record, RecordPlace, stored_bytes};
-use crate::format::tables::{COMPLETED, DEAD};
 use crate::state::ledger::Ledger;
 use crate::state::queue::QueueName;
-use crate::types::policy::Retention;
+use crate::state::slice::Slice;
 use crate::types::task::TaskView;
-
-/// Ended tasks of one table and one period.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Slice {
-    /// The number, unique in the shard.
-    pub(crate) number: u32,
-    /// The table, one of three.
-    pub(crate) table: TableId,
-    /// From this time on, no further task enters the slice.
-    pub(crate) closes: ScheduleTime,
-    /// When the slice is deleted, for tasks of queues with a retention time of their own, and after a reset of the
-    /// clock. `closes` is then no earlier.
-    pub(crate) drops: Option<ScheduleTime>,
-    /// The end time of the last task with an idempotency key. Such a task is kept until its key expires. A step of the
-    /// schedule clock can set a later time.
-    pub(crate) last_keyed: Option<LeaseTime>,
-}
 
 /// The location of an ended task that can be redriven.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,20 +83,5 @@ impl Redrivable {
         let (bytes, ended_at) = (stored_bytes(&task), task.ended_at.ok_or(Malformed)?);
         let queue = Arc::new(QueueName { tenant: task.tenant, command: task.command });
         Ok(Redrivable { slice, table, ended_at, bytes, queue })
-    }
-}
-
-pub(crate) fn kept_for(table: TableId, retention: &Retention) -> Millis {
-    match table {
-        COMPLETED => retention.completed,
-        DEAD => retention.dead,
-        _ => retention.failed,
-    }
-}
-
-impl Slice {
-    /// Returns the time at which the retention time of its last task is over.
-    pub(crate) fn ends(&self, retention: &Retention) -> ScheduleTime {
-        self.drops.unwrap_or_else(|| self.closes + kept_for(self.table, retention))
     }
 }

@@ -32,6 +32,15 @@ pub(crate) struct BoundKey {
     pub(crate) body: [u8; 8],
     /// The time of the binding.
     pub(crate) since: LeaseTime,
+    /// The window of its queue at that time.
+    pub(crate) window: OwnWindow,
+}
+
+impl BoundKey {
+    /// Returns when the key expires. `general` is the window of the settings.
+    pub(crate) fn end(&self, general: Millis) -> LeaseTime {
+        self.since + self.window.unwrap_or(general)
+    }
 }
 
 /// The logs of all windows.
@@ -77,7 +86,7 @@ impl KeyLogs {
     pub(crate) fn get(&self, KeyPlace(place): KeyPlace) -> BoundKey {
         let page = &self.pages[(place / PAGE_KEYS) as usize];
         let PackedKey { scope, task, body, later } = page.keys[(place % PAGE_KEYS) as usize];
-        BoundKey { scope, task, body, since: page.since + Millis(later.into()) }
+        BoundKey { scope, task, body, since: page.since + Millis(later.into()), window: page.window }
     }
 
     /// Returns the oldest key with this window.
@@ -97,7 +106,8 @@ impl KeyLogs {
     }
 
     /// Appends a key whose task is the newest one.
-    pub(crate) fn push(&mut self, key: BoundKey, window: OwnWindow) -> KeyPlace {
+    pub(crate) fn push(&mut self, key: BoundKey) -> KeyPlace {
+        let window = key.window;
         let last = self.logs.get(&window).and_then(|log| log.pages.back().copied());
         let fitting = last.and_then(|number| Some((number, self.pages[number as usize].room_at(key.since)?)));
         let (number, later) = fitting.unwrap_or_else(|| (self.add_page(window, key.since), 0));

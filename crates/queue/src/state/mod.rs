@@ -26,6 +26,7 @@ pub(crate) mod queue_table;
 pub(crate) mod saves;
 pub(crate) mod sessions;
 pub(crate) mod slab;
+pub(crate) mod slice;
 pub(crate) mod spread;
 pub(crate) mod task;
 pub(crate) mod wait_keys;

@@ -48,7 +48,7 @@ pub(crate) enum Stage {
     Leased(Box<Lease>),
 }
 
-/// A due time on one of the two clocks.
+/// A due time on one of the two clocks. That of a delay includes the outages, see `state::deadlines`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
     Lease(LeaseTime),

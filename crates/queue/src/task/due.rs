@@ -1,5 +1,6 @@
 //! The due phase, with which each entry begins: pauses, rates, expiries, delays and leases whose time has come.
 
+use base::Stamps;
 use base::machine::Notice;
 
 use crate::state::task::{Slot, Stage};
@@ -31,32 +32,49 @@ impl TaskStore {
         at_most
     }
 
-    /// Processes pauses, rates, expiries and tasks that became due, at most as many as the limit for an entry, in this
-    /// order. Tasks are ordered by time and key.
+    /// Processes pauses, rates and expiries, together at most as many as the limit for an entry, and then the leases
+    /// and delays that have their turn.
     pub(crate) fn due_phase(&mut self, observer: &mut impl TaskObserver) {
+        // The entry was prepared for exactly these tasks, so they are chosen before anything changes.
+        let turns = self.turns(self.clocks);
         let ended = self.end_pauses(self.due_limit());
         let ended = ended + self.open_gates(self.due_limit() - ended);
         let ended = ended + self.end_expired(self.due_limit() - ended, observer);
+        if let Some(turns) = turns {
+            return turns.into_iter().for_each(|key| self.pass_deadline(key, observer));
+        }
+        // Up to version 0.5, leases and delays get the rest of the limit, in the order of their times.
         for _ in ended..self.due_limit() {
             let Some(key) = self.tasks.due.next(&self.clocks) else { return };
-            let slot = self.tasks.find(key).expect("what is due is live");
-            match &self.tasks.get(slot).stage {
-                Stage::Delayed(_) => {
-                    self.leave_stage(slot);
-                    self.become_ready(slot);
-                    let (from, to) = (Some(State::Delayed), Some(State::Ready));
-                    let attempt = self.tasks.get(slot).attempts;
-                    self.note(slot, HistoryKind::Ready, &HistoryNote { from, to, attempt, ..HistoryNote::default() });
-                }
-                Stage::Leased(_) => {
-                    let queue = self.tasks.get(slot).queue;
-                    self.change_queue(queue);
-                    self.tasks.queues[queue as usize].counters.totals.expired += 1;
-                    self.count_transition(queue, Transition::LeaseExpired);
-                    self.end_attempt(slot, RetryDelay::Backoff, Failure::plain(LEASE_EXPIRED), observer);
-                }
-                Stage::Ready { .. } | Stage::Held => panic!("a ready task has no deadline"),
+            self.pass_deadline(key, observer);
+        }
+    }
+
+    /// Returns the tasks whose leases and delays end in an entry with these clocks. `None` before
+    /// [`crate::Op::AdoptRules`].
+    pub(super) fn turns(&self, now: Stamps) -> Option<Vec<u64>> {
+        self.has_adopted.then(|| self.tasks.due.turns(now, self.due_limit(), |queue| &self.tasks.queue(queue).delayed))
+    }
+
+    /// Ends the delay or the lease of a task, unless the task has just expired.
+    fn pass_deadline(&mut self, key: u64, observer: &mut impl TaskObserver) {
+        let Some(slot) = self.tasks.find(key) else { return };
+        match &self.tasks.get(slot).stage {
+            Stage::Delayed(_) => {
+                self.leave_stage(slot);
+                self.become_ready(slot);
+                let (from, to) = (Some(State::Delayed), Some(State::Ready));
+                let attempt = self.tasks.get(slot).attempts;
+                self.note(slot, HistoryKind::Ready, &HistoryNote { from, to, attempt, ..HistoryNote::default() });
             }
+            Stage::Leased(_) => {
+                let queue = self.tasks.get(slot).queue;
+                self.change_queue(queue);
+                self.tasks.queues[queue as usize].counters.totals.expired += 1;
+                self.count_transition(queue, Transition::LeaseExpired);
+                self.end_attempt(slot, RetryDelay::Backoff, Failure::plain(LEASE_EXPIRED), observer);
+            }
+            Stage::Ready { .. } | Stage::Held => panic!("a ready task has no deadline"),
         }
     }
 

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use base::codec::{Malformed, Write};
+use base::rng::mix;
 use base::{Incarnation, Millis, ScheduleTime};
 
 use crate::format::events::{EventBuffer, PAUSED, POLICY, RESUMED, TASK};
@@ -254,6 +255,8 @@ fn put_task_event(
     created_at: ScheduleTime,
     entry: &Entry<'_>,
 ) -> Range<usize> {
+    let state = entry.to.map_or(0, |state| state as u64 + 1);
+    events.digest = mix(mix(events.digest ^ id.key.0) ^ (u64::from(entry.attempt) << 8 | state)) >> 1;
     let mut begin = 0;
     events.put(TASK, tenant, command, |bytes| {
         put_id(&id, bytes);

@@ -1,6 +1,6 @@
 //! Idempotency keys. A repeated creation returns the first task while its key is bound.
 
-use base::{LeaseTime, Millis};
+use base::{LeaseTime, Millis, ScheduleTime};
 
 use crate::state::bindings::{Binding, UNTIL_ENDED, first_half};
 use crate::state::key_logs::BoundKey;
@@ -35,7 +35,24 @@ impl TaskStore {
 
     /// Returns the binding of a queue's key, if it is valid now.
     pub(super) fn binding(&self, queue: u32, scope: &[u8; 16]) -> Option<BoundKey> {
-        self.bindings.find(scope, self.clocks.lease, self.key_window(queue))
+        // Up to version 0.5, a shorter window of the queue also ends its earlier keys.
+        let window = |key: &BoundKey| if self.has_adopted { key.window } else { self.own_window(queue) };
+        self.bindings.get(scope).filter(|key| self.is_valid(&BoundKey { window: window(key), ..*key }))
+    }
+
+    fn is_valid(&self, key: &BoundKey) -> bool {
+        self.clocks.lease < key.end(self.policy.idempotency_window)
+    }
+
+    /// Returns the key of a task while it is bound to that task.
+    pub(super) fn key_of(&self, task: TaskKey, scope: &[u8; 16]) -> Option<BoundKey> {
+        self.bindings.get(scope).filter(|key| key.task == task.0 && self.is_valid(key))
+    }
+
+    /// Estimates on the schedule clock when that key expires.
+    pub(crate) fn key_end(&self, task: TaskKey, scope: &[u8; 16]) -> Option<ScheduleTime> {
+        let end = self.key_of(task, scope)?.end(self.policy.idempotency_window);
+        Some(self.clocks.schedule + (end - self.clocks.lease))
     }
 
     /// Returns the task of a key, whatever its window.

@@ -236,7 +236,7 @@ impl TaskStore {
         if delay == Millis(0) {
             self.become_ready(slot);
         } else {
-            self.become_delayed(slot, Due::Lease(self.clocks.lease + delay));
+            self.become_delayed(slot, self.due_after(delay));
         }
         let what = if self.originator.actor == Actor::System { HistoryKind::Expired } else { HistoryKind::Retry };
         let (from, to) = (Some(State::Leased), Some(self.tasks.get(slot).state()));

@@ -11,7 +11,8 @@
 //! | `queues`, `spread`, `quotas` | the creation, spreading and deletion of queues, and the room of each tenant |
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
 //! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
-//! | `idempotency`, `sessions`, `retention`, `time` | what outlives a task, also across steps of the clock |
+//! | `idempotency`, `sessions`, `time` | what outlives a task, also across steps of the clock |
+//! | `lifetime`, `legacy_slices`, `retention` | how long ended tasks are kept, and their deletion |
 //! | `rows`, `live_row`, `save`, `restore`, `recount` | the checkpoint |
 //! | `paging` | tasks that are only in the checkpoint |
 
@@ -21,7 +22,9 @@ pub(crate) mod entry;
 pub(crate) mod events;
 pub(crate) mod idempotency;
 pub(crate) mod keys;
+mod legacy_slices;
 pub(crate) mod lifecycle;
+pub(crate) mod lifetime;
 pub(crate) mod limits;
 pub(crate) mod live_row;
 pub(crate) mod paces;

@@ -16,11 +16,12 @@ use crate::format::tables::{
 };
 use crate::state::bindings::Binding;
 use crate::state::dirty::DirtyMark;
-use crate::state::ended::{Redrivable, Slice};
+use crate::state::ended::Redrivable;
 use crate::state::limiter::{QueueLimiter, TenantLimiter};
 use crate::state::live::LiveTasks;
 use crate::state::pause::Pause;
 use crate::state::queue::{QUEUES_MAX, QueueName};
+use crate::state::slice::Slice;
 use crate::state::task::{Slot, Stage};
 use crate::task::live_row::LiveRow;
 use crate::task::paging::start::Admit;
@@ -50,6 +51,8 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.is_conserving = row.is_conserving;
         store.sessions.forgotten = row.forgotten_sessions;
         store.paging_head = row.paging_head;
+        store.tasks.due.outages = row.outages;
+        (store.has_adopted, store.events.digest) = (row.digest.is_some(), row.digest.unwrap_or(0));
         store.ids.epochs.clear();
         Ok(())
     })?;
@@ -81,14 +84,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
     })?;
     rows.for_each(SESSIONS, &mut |_, key, row| store.sessions.restore(key as u64, &mut row.reader()))?;
     rows.for_each(SLICES, &mut |_, key, row| {
-        let mut row = row.reader();
-        store.ended.slices.push(Slice {
-            number: u32::try_from(key).map_err(|_| Malformed)?,
-            table: Some(row.narrow()?).filter(|table| [COMPLETED, FAILED, DEAD].contains(table)).ok_or(Malformed)?,
-            closes: ScheduleTime(row.number()?),
-            last_keyed: row.maybe_number()?.map(LeaseTime),
-            drops: row.added_number()?.map(ScheduleTime),
-        });
+        store.ended.slices.push(Slice::read(key, row)?);
         Ok(())
     })?;
     restore_ended(&mut store, &dead, rows)?;

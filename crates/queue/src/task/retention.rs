@@ -1,9 +1,7 @@
 //! Keeps ended tasks for their retention time and then deletes them in slices.
 //!
-//! A slice is a table of the checkpoint. It contains the tasks that ended in the same way within a period of one
-//! sixteenth of their retention time. The whole table is dropped when the retention time of its last task is over, so
-//! deletion has no cost per task. Memory contains the slices, and the locations of tasks that can be redriven (dead,
-//! failed, cancelled) unless these are paged out.
+//! A whole slice is dropped at once, so deletion has no cost per task. Memory contains the slices, and the locations of
+//! tasks that can be redriven (dead, failed, cancelled) unless these are paged out.
 //!
 //! Ended tasks stay in memory until the checkpoint contains them.
 
@@ -11,56 +9,30 @@ use std::sync::Arc;
 
 use base::machine::NextDue;
 use base::rows::TableId;
-use base::{Millis, ScheduleTime, Stamps};
+use base::{Millis, Stamps};
 
 use crate::format::record::{Record, RecordPlace, stored_bytes};
 use crate::format::tables::{COMPLETED, DEAD, table_of};
-use crate::state::ended::{Redrivable, Slice, UnsavedRecord, kept_for};
+use crate::state::ended::{Redrivable, UnsavedRecord};
+use crate::state::slice::Slice;
 use crate::state::task::Task;
 use crate::task::context::TaskObserver;
 use crate::task::store::TaskStore;
 use crate::types::id::TaskId;
 use crate::types::policy::Policy;
 use crate::types::task::TaskView;
-use crate::types::task_state::State;
-
-/// Number of slices in a retention time.
-const SLICES_PER_RETENTION: u64 = 16;
-/// Maximum number of slices of a table for queues with a retention time of their own. With more different times, tasks
-/// are kept longer.
-const OWN_SLICES_MAX: usize = 100;
-/// Minimum length of a slice.
-const SLICE_MIN: Millis = Millis(1_000);
-
-/// Returns the length of the slices of a retention time.
-pub(super) fn length(kept: Millis) -> Millis {
-    Millis(kept.0 / SLICES_PER_RETENTION).max(SLICE_MIN)
-}
 
 fn is_over(slice: &Slice, policy: &Policy, now: Stamps) -> bool {
-    slice.ends(&policy.retention) <= now.schedule
-        && slice.last_keyed.is_none_or(|last| last + policy.idempotency_window <= now.lease)
+    slice.remaining(policy, now) == Millis(0)
 }
 
 impl TaskStore {
     /// Adds a task that has just ended, with the contents of its artifacts. Returns its slice.
     pub(crate) fn retain(&mut self, task: &Task, view: &TaskView, contents: Option<Arc<[u8]>>) -> u32 {
         let table = table_of(view.state);
-        let keyed = !view.idempotency_key.is_empty();
-        let now = self.clocks;
-        let own = self.queue_policy(task.queue);
-        let slice = match own.and_then(|own| own.kept_for(view.state)) {
-            Some(kept) => self.own_slice(table, kept),
-            None => self.general_slice(table),
-        };
-        // The slice is kept until the general window has passed since `last_keyed`.
-        let window = self.own_window(task.queue).unwrap_or_default();
-        let keyed_at = now.lease + Millis(window.0.saturating_sub(self.policy.idempotency_window.0));
-        let slice = &mut self.ended.slices[slice];
-        if keyed && slice.last_keyed < Some(keyed_at) {
-            slice.last_keyed = Some(keyed_at);
-            self.saves.slices = true;
-        }
+        let place =
+            if self.has_adopted { self.slice_for(task.queue, view) } else { self.legacy_slice_for(task.queue, view) };
+        let slice = &self.ended.slices[place];
         let bytes = stored_bytes(view);
         self.ended.ledger.add(&view.tenant, RecordPlace { table, slice: slice.number }, task.key, bytes);
         if table != COMPLETED {
@@ -108,42 +80,10 @@ impl TaskStore {
         self.ended.redrivable.get_mut(&key).expect("a dead task can be redriven").ended_at = self.entry.index;
     }
 
-    /// Returns the slice for a task that ends now and is kept for the general retention time.
-    fn general_slice(&mut self, table: TableId) -> usize {
-        let now = self.clocks.schedule;
-        let is_open = |slice: &Slice| slice.table == table && slice.drops.is_none() && now < slice.closes;
-        match self.ended.slices.iter().rposition(is_open) {
-            Some(open) => open,
-            None => self.add_slice(table, now + length(kept_for(table, &self.policy.retention)), None),
-        }
-    }
-
-    /// Returns the slice for a task that ends now and is kept for `kept`: the first one that is deleted late enough,
-    /// and not much later.
-    fn own_slice(&mut self, table: TableId, kept: Millis) -> usize {
-        let over = self.clocks.schedule + kept;
-        let own = self.ended.slices.iter().enumerate().filter(|(_, slice)| slice.table == table);
-        let mut own: Vec<(ScheduleTime, usize)> =
-            own.filter_map(|(place, slice)| Some((slice.drops?, place))).collect();
-        own.sort_unstable();
-        let fitting = own.iter().find(|(drops, _)| *drops >= over);
-        let last = over + length(kept);
-        match (fitting, own.last()) {
-            (Some((drops, place)), _) if *drops <= last || own.len() >= OWN_SLICES_MAX => *place,
-            (None, Some((_, place))) if own.len() >= OWN_SLICES_MAX => {
-                let slice = &mut self.ended.slices[*place];
-                (slice.closes, slice.drops) = (last, Some(last));
-                self.saves.slices = true;
-                *place
-            }
-            _ => self.add_slice(table, last, Some(last)),
-        }
-    }
-
-    fn add_slice(&mut self, table: TableId, closes: ScheduleTime, drops: Option<ScheduleTime>) -> usize {
-        let number = self.ended.next_slice;
+    /// Gives a new slice its number, and returns its place.
+    pub(super) fn add_slice(&mut self, slice: Slice) -> usize {
+        self.ended.slices.push(Slice { number: self.ended.next_slice, ..slice });
         self.ended.next_slice += 1;
-        self.ended.slices.push(Slice { number, table, closes, drops, last_keyed: None });
         self.saves.slices = true;
         self.ended.slices.len() - 1
     }
@@ -185,24 +125,6 @@ impl TaskStore {
             self.saves.returned.extend(slices.iter().map(|slice| (table, *slice, key)));
             self.saves.outdated.extend(slices.iter().map(|slice| (key, *slice)));
         }
-    }
-
-    /// Returns the slice of a completed task, or one that is deleted a little later. Assumes that the retention time of
-    /// its queue has not changed since.
-    pub(crate) fn slice_of_completed(&self, queue: u32, finished_at: ScheduleTime) -> Option<u32> {
-        let mut slices = self.ended.slices.iter().filter(|slice| slice.table == COMPLETED);
-        let slice = match self.queue_policy(queue).and_then(|own| own.kept_for(State::Completed)) {
-            Some(kept) => {
-                let over = finished_at + kept;
-                let own: Vec<_> = slices.filter(|slice| slice.drops >= Some(over)).collect();
-                // `own_slice` chose one of these, unless there were too many slices. Other queues may have added some
-                // since.
-                let usual = own.iter().filter(|slice| slice.drops <= Some(over + length(kept)));
-                usual.max_by_key(|slice| slice.drops).or(own.iter().min_by_key(|slice| slice.drops)).copied()
-            }
-            None => slices.find(|slice| slice.drops.is_none() && finished_at < slice.closes),
-        };
-        slice.map(|slice| slice.number)
     }
 
     /// Returns the slices whose retention time is over. They exist only while an observer holds them.
@@ -257,12 +179,11 @@ impl TaskStore {
                 continue;
             }
             let kept = slice.ends(&self.policy.retention);
-            match slice.last_keyed {
-                Some(last) if kept <= self.clocks.schedule => {
-                    let freed = last + self.policy.idempotency_window;
-                    next.lease = Some(next.lease.map_or(freed, |time| time.min(freed)));
-                }
-                _ => next.schedule = Some(next.schedule.map_or(kept, |time| time.min(kept))),
+            let released = slice.released(&self.policy);
+            if kept <= self.clocks.schedule && released > self.clocks.lease {
+                next.lease = Some(next.lease.map_or(released, |time| time.min(released)));
+            } else {
+                next.schedule = Some(next.schedule.map_or(kept, |time| time.min(kept)));
             }
         }
         next

@@ -223,12 +223,7 @@ impl TaskStore {
         }
         if std::mem::take(&mut self.saves.slices) {
             for slice in &self.ended.slices {
-                changes.put(SLICES, 0, i64::from(slice.number), |row| {
-                    row.number(u64::from(slice.table));
-                    row.number(slice.closes.0);
-                    row.maybe_number(slice.last_keyed.map(|time| time.0));
-                    row.added_number(slice.drops.map(|time| time.0));
-                });
+                changes.put(SLICES, 0, i64::from(slice.number), |row| slice.put(row));
             }
         }
     }
@@ -253,6 +248,8 @@ impl TaskStore {
             value_version: 0,
             value_expiry: None,
             last_message: 0,
+            outages: self.tasks.due.outages,
+            digest: self.digest(),
         }
     }
 

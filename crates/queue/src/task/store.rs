@@ -9,6 +9,7 @@ use base::{Index, Millis, ScheduleTime, Stamps, Term};
 use crate::format::events::EventBuffer;
 use crate::state::bindings::KeyBindings;
 use crate::state::changes::RecentChanges;
+use crate::state::deadlines::delay_clocks;
 use crate::state::ended::EndedTasks;
 use crate::state::ids::TaskIds;
 use crate::state::live::LiveTasks;
@@ -50,6 +51,8 @@ pub(crate) struct TaskStore {
     pub(super) is_conserving: bool,
     /// See [`crate::Op::AllowPaging`].
     pub(super) paging_head: Option<u32>,
+    /// See [`crate::Op::AdoptRules`].
+    pub(super) has_adopted: bool,
     /// Maximum number of delays and leases that end at the start of an entry.
     due_per_entry: usize,
 
@@ -99,6 +102,7 @@ impl TaskStore {
             records_instances: false,
             is_conserving: false,
             paging_head: None,
+            has_adopted: false,
             due_per_entry: DUE_PER_ENTRY,
             entry: EntryInfo { term: Term(0), index: Index(0), stamps: Stamps::default(), seed: [0; 16] },
             originator: Originator::SYSTEM,
@@ -117,6 +121,26 @@ impl TaskStore {
     /// Replaces the cluster-wide settings.
     pub(crate) fn configure(&mut self, policy: Policy) {
         self.policy = policy;
+        if self.has_adopted {
+            self.fit_slices_to_settings();
+        }
+    }
+
+    /// See [`crate::Op::AdoptRules`].
+    pub(crate) fn adopt_rules(&mut self) {
+        if !std::mem::replace(&mut self.has_adopted, true) {
+            self.events.digest = 0;
+            self.hold_legacy_slices();
+        }
+    }
+
+    pub(crate) fn has_adopted(&self) -> bool {
+        self.has_adopted
+    }
+
+    /// See [`base::machine::StateMachine::digest`].
+    pub(crate) fn digest(&self) -> Option<u64> {
+        self.has_adopted.then_some(self.events.digest)
     }
 
     pub(crate) fn limit_due(&mut self, due_per_entry: usize) {
@@ -247,7 +271,17 @@ impl TaskStore {
 
     /// Estimates a due time on the schedule clock, for display.
     pub(crate) fn estimate(&self, due: Due) -> ScheduleTime {
-        estimate(due, self.clocks)
+        estimate(due, self.delay_clocks())
+    }
+
+    /// Returns the clocks on which delayed tasks wait.
+    pub(crate) fn delay_clocks(&self) -> Stamps {
+        delay_clocks(self.clocks, self.tasks.due.outages)
+    }
+
+    /// Returns the end of a delay that begins now.
+    pub(crate) fn due_after(&self, delay: Millis) -> Due {
+        Due::Lease(self.delay_clocks().lease + delay)
     }
 
     /// Truncates an error text to its limit at a character boundary.

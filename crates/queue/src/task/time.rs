@@ -1,10 +1,10 @@
 //! Steps of the schedule clock. None deletes an ended task at once.
 
-use base::{LeaseTime, Millis};
+use base::{LeaseTime, Millis, ScheduleTime};
 
 use crate::format::tables::table_of;
-use crate::state::ended::kept_for;
-use crate::task::retention::length;
+use crate::state::slice::kept_for;
+use crate::task::lifetime::length;
 use crate::task::store::TaskStore;
 use crate::types::task_state::State;
 
@@ -16,6 +16,13 @@ const WAIT_MAX: Millis = Millis(24 * 3_600_000);
 const SLICES_MAX: usize = 1_000;
 
 impl TaskStore {
+    /// See [`crate::Op::CountOutage`].
+    pub(crate) fn count_outage(&mut self, length: Millis) {
+        self.tasks.due.outages = self.tasks.due.outages + length;
+        // A leader that repeats the step after a crash then finds no outage.
+        self.clocks.schedule = self.clocks.schedule + length;
+    }
+
     /// Prepares a step forward. A slice that it would bring near its end is kept for the rest of its time, up to
     /// [`WAIT_MAX`]. That time passes on the lease clock, like the window of an idempotency key.
     pub(crate) fn postpone_deletion(&mut self, step: Millis) {
@@ -27,8 +34,12 @@ impl TaskStore {
             let rest = slice.ends(&self.policy.retention) - now.schedule;
             if (1..=step.0.saturating_add(WAIT_MAX.0)).contains(&rest.0) {
                 let until = now.lease + rest.min(WAIT_MAX);
-                let keyed = LeaseTime(until.0.saturating_sub(self.policy.idempotency_window.0));
-                slice.last_keyed = slice.last_keyed.max(Some(keyed));
+                if self.has_adopted {
+                    slice.held_until = slice.held_until.max(Some(until));
+                } else {
+                    let keyed = LeaseTime(until.0.saturating_sub(self.policy.idempotency_window.0));
+                    slice.last_keyed = slice.last_keyed.max(Some(keyed));
+                }
                 self.saves.slices = true;
             }
         }
@@ -38,7 +49,7 @@ impl TaskStore {
     /// now.
     pub(crate) fn reset_time(&mut self) {
         let now = self.entry.stamps.schedule;
-        self.clocks.schedule = now;
+        let back = std::mem::replace(&mut self.clocks.schedule, now) - now;
         for state in [State::Completed, State::Failed, State::Dead] {
             let table = table_of(state);
             let general = kept_for(table, &self.policy.retention);
@@ -46,7 +57,11 @@ impl TaskStore {
             let longest = policies.filter_map(|own| own.view.policy.kept_for(state)).fold(general, Millis::max);
             for slice in self.ended.slices.iter_mut().filter(|slice| slice.table == table) {
                 let kept = if slice.drops.is_some() { longest } else { general };
-                let latest = now + length(kept) + kept;
+                let mut latest = now + length(kept) + kept;
+                if let (true, Some(drops)) = (self.has_adopted, slice.drops) {
+                    // Its tasks may have ended under a policy that no longer exists.
+                    latest = latest.max(ScheduleTime(drops.0.saturating_sub(back.0)));
+                }
                 if slice.ends(&self.policy.retention) > latest {
                     slice.drops = Some(latest);
                     self.saves.slices = true;

@@ -179,6 +179,10 @@ pub struct ShardUsage {
     pub staying_tasks: u64,
     /// Whether it is time for [`crate::Op::AllowPaging`].
     pub wants_paging: bool,
+    /// Whether the shard still needs [`crate::Op::AdoptRules`].
+    pub has_old_rules: bool,
+    /// The number of slices of ended tasks.
+    pub slices: usize,
     /// The number of tasks in memory that have an error, and so have taken their reserved memory.
     pub retried_tasks: u64,
     /// The number of tasks that wait in batches.

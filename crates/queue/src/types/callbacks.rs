@@ -133,6 +133,8 @@ pub struct Resend<'a> {
     pub url: &'a str,
     /// When the task ended.
     pub ended: ScheduleTime,
+    /// The slice of a completed task. Up to version 0.5, the shard infers it from the retention time.
+    pub slice: Option<u32>,
 }
 
 /// Selects callbacks of a shard, in the order of their ids.

@@ -201,6 +201,11 @@ pub enum Op<'a> {
     /// Delays the deletion of what has ended, because the schedule clock is about to make a step of this length that no
     /// other node confirms.
     PostponeDeletion(Millis),
+    /// Makes the shard follow the rules of version 0.6: ended tasks share a slice by their lifetimes, a key keeps the
+    /// window of its creation, queues take turns at due times, and replicas keep a digest. A repeat has no effect.
+    AdoptRules,
+    /// Advances the schedule clock and all delays by a time in which no node ran. It ends its entry.
+    CountOutage(Millis),
     /// Sets the schedule clock to that of the entry, even if that is earlier.
     ResetTime,
     /// Forgets up to 4,096 producer sessions, beginning with the one that was idle longest. From the first such
@@ -517,6 +522,8 @@ impl Originator {
             | Op::SpreadIfNew { .. }
             | Op::Mirror(_)
             | Op::ForgetSessions { .. }
+            | Op::AdoptRules
+            | Op::CountOutage(_)
             | Op::PostponeDeletion(_) => Actor::System,
         };
         Originator { actor, operation: None }

@@ -203,6 +203,8 @@ pub enum Query {
     Refusal(Arc<str>),
     /// Returns for each of these encoded operations whether it is a repeat, which demands no room.
     Repeats(Arc<[Box<[u8]>]>),
+    /// Returns when the idempotency keys of tasks expire. Each task comes with the scope digest of its key.
+    KeyEnds(Arc<[(crate::TaskKey, [u8; 16])]>),
     /// Returns whether an encoded `Op::Declare` names another list than the one in effect, or whether an encoded
     /// `Op::SetOwned` would change a schedule.
     Differs(Arc<[u8]>),
@@ -324,6 +326,8 @@ pub enum Answer {
     Refusal(Option<Rejection>),
     /// Whether each operation is a repeat.
     Repeats(Vec<bool>),
+    /// An estimate for each key. `None`: it is no longer bound to its task.
+    KeyEnds(Vec<Option<ScheduleTime>>),
     /// Whether a declaration differs from the state, or why it would be rejected.
     Differs(Result<bool, Rejection>),
     /// Whether due tasks wait for the next entry.

@@ -222,7 +222,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
         Op::Batch(op) => {
             !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. } | BatchOp::Rerun(_) | BatchOp::Skip { .. })
         }
-        Op::ForgetSessions { .. } | Op::AllowPaging { .. } => true,
+        Op::ForgetSessions { .. } | Op::AllowPaging { .. } | Op::AdoptRules | Op::CountOutage(_) => true,
         _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
 }
@@ -373,6 +373,7 @@ fn operations() {
         Op::Callback(CallbackOp::End(ended)),
         Op::Callback(CallbackOp::End(CallbackEnd { is_delivered: false, record: b"", ..ended })),
         Op::Callback(CallbackOp::Resend(Resend {
+            slice: None,
             tenant: "acme",
             command: "mail",
             task: TaskKey(300),
@@ -524,6 +525,17 @@ fn operations() {
         Op::PutValue(PutValue { member: Some("m"), weight: -300, is_final: true, ..PUT }),
         Op::DeleteValues(DeleteValues { tenant: "acme", key: "k", members: vec!["m"], version_max: 300 }),
         Op::Publish { tenant: "acme", channel: "c", message: b"1" },
+        Op::AdoptRules,
+        Op::CountOutage(Millis(300)),
+        Op::Callback(CallbackOp::Resend(Resend {
+            tenant: "acme",
+            command: "mail",
+            task: TaskKey(300),
+            ending: 2,
+            url: "http://x",
+            ended: ScheduleTime(300),
+            slice: Some(300),
+        })),
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {

@@ -85,6 +85,7 @@ impl<'a> Pair<'a> {
         self.restart();
         self.apply(&workload::opening());
         let first_paged = self.rng.below(ENTRIES / 4);
+        let first_adopted = self.rng.below(ENTRIES);
         for entry in 0..ENTRIES {
             let longest = if self.rng.one_in(40) { 10_000 } else { 300 };
             self.plain.advance(Millis(self.rng.below(longest)));
@@ -96,7 +97,14 @@ impl<'a> Pair<'a> {
                     operations.insert(0, encoded(&Op::ResetTime));
                 }
                 2..=4 => self.restart(),
+                5 => {
+                    self.apply(&[encoded(&Op::CountOutage(Millis(3_000)))]);
+                    self.plain.jump_wall_clock(Millis(3_000));
+                }
                 _ => {}
+            }
+            if entry == first_adopted {
+                operations.insert(0, encoded(&Op::AdoptRules));
             }
             if entry == first_paged {
                 operations.insert(0, encoded(&ALLOW_PAGING));
@@ -134,6 +142,7 @@ impl<'a> Pair<'a> {
             self.workload.on_outcome(plain);
         }
         assert_eq!(self.plain.effects.woken, self.paged.shard.effects.woken);
+        assert_eq!(self.plain.machine.digest(), self.paged.shard.machine.digest());
         for key in &self.plain.effects.woken {
             assert_eq!(self.plain.machine.available(*key), self.paged.shard.machine.available(*key));
         }

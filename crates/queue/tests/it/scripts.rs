@@ -950,6 +950,7 @@ impl goldenscript::Runner for Script {
                     ending: queue::webhooks::ending_of(&task),
                     url: &task.webhook,
                     ended: task.finished_at.unwrap_or_default(),
+                    slice: None,
                 };
                 self.apply(&Op::Callback(CallbackOp::Resend(resend))) + &self.callbacks()
             }

@@ -19,7 +19,7 @@ const RECEIVER: ShardId = ShardId(1);
 const LEADER: usize = 0;
 const FOLLOWER: usize = 2;
 
-const NOW: Now = Now { mono: Mono(0), wall: ScheduleTime(0) };
+const NOW: Now = Now { mono: Mono(0), wall: ScheduleTime(0), slept: Millis(0) };
 
 const SEND: u8 = 0;
 const RECEIVE: u8 = 1;

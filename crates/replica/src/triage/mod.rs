@@ -7,6 +7,8 @@
 //! | hung disk | the same; takes no entries, and refuses reads | the same; send it no entries |
 //! | full disk | leaves the leadership to others, and refuses reads | the same |
 //! | far more memory in use than others | leaves the leadership to others | accept new tasks |
+//! | stalls on and off | leaves the leadership to a steady majority | transfer no group to it |
+//! | wrong state | serves nothing, and counts as damaged | |
 //! | damaged checkpoint | leaves the leadership to others, and requests a snapshot | transfer no group to it |
 //!
 //! Members learn about each other from [`Vitals`]. [`crate::time`] deals with wrong clocks.
@@ -47,6 +49,8 @@ pub struct Vitals {
     pub is_full: bool,
     /// One of its checkpoints is damaged.
     pub is_damaged: bool,
+    /// Its process stalls on and off.
+    pub is_stalling: bool,
 }
 
 impl Vitals {
@@ -76,6 +80,8 @@ pub struct Condition {
     pub is_short_of_memory: bool,
     /// Its memory is almost full, and a majority of the voters needs far less for the same state.
     pub is_bloated: bool,
+    /// Its process stalls on and off.
+    pub is_stalling: bool,
     /// The shards whose checkpoints are damaged.
     pub damaged: BTreeSet<ShardId>,
     /// Size of its checkpoints, in bytes.
@@ -158,8 +164,11 @@ impl Triage {
         let has_intact_voter = members.configuration.voters.iter().any(|id| others.intact.contains(id));
         let is_replaceable = has_intact_voter && (!condition.damaged.is_empty() || replica.is_blocked());
         let cannot_lead = condition.is_full || condition.is_bloated || is_stuck || is_replaceable;
-        leadership.bar(cannot_lead || (disk.is_slow && lags_behind_majority));
-        leadership.avoid(self.reporting(|other| other.is_damaged || other.is_hung || (other.is_slow && !cannot_lead)));
+        let are_steady = || members.configuration.is_majority(|id| sound(id).is_some_and(|other| !other.is_stalling));
+        let is_slower = (disk.is_slow && lags_behind_majority) || (condition.is_stalling && are_steady());
+        leadership.bar(cannot_lead || is_slower);
+        let is_no_better = |other: &Vitals| (other.is_slow || other.is_stalling) && !cannot_lead;
+        leadership.avoid(self.reporting(|other| other.is_damaged || other.is_hung || is_no_better(other)));
 
         let cannot_store = condition.is_full || disk.is_hung();
         let mut unable = self.reporting(|other| !other.can_store());

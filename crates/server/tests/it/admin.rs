@@ -75,6 +75,27 @@ async fn ended_tasks_are_deleted_early() {
     server.stop().await;
 }
 
+/// Goal: a cleanup leaves a task for the retention and the window that its queue had, also after that policy is gone.
+#[tokio::test]
+async fn a_cleanup_follows_the_times_of_each_task() {
+    const DAY: u64 = 86_400;
+    let (settings, clock) = settings_with_clock();
+    let server = Running::start(settings).await;
+    let client = server.client();
+    client.change_policy("pay", json!({"retentionSeconds": 90 * DAY, "idempotencyWindowSeconds": 30 * DAY})).await;
+    for key in [Some("order-1"), None] {
+        let id = client.create(json!({"command": "pay", "payload": 1, "idempotencyKey": key})).await;
+        client.post(&format!("/tasks/{id}/cancel"), json!({})).await.expect(200);
+    }
+    client.change_policy("pay", json!({"retentionSeconds": 60, "idempotencyWindowSeconds": 60})).await;
+    clock.advance(base::Millis(8_000 * DAY));
+    let deleted = async |body| client.post("/admin/tasks/cleanup", body).await.expect(200)["deleted"].clone();
+    assert_eq!(deleted(json!({})).await, 0);
+    assert_eq!(deleted(json!({"olderThanSeconds": 3_600})).await, 1);
+    assert_eq!(deleted(json!({"before": "2200-01-01T00:00:00Z"})).await, 1);
+    server.stop().await;
+}
+
 /// Goal: the requests of a cleanup by age count each task once, and leave the tasks that end after the first request.
 #[tokio::test]
 async fn a_cleanup_by_age_continues_at_its_cursor() {

@@ -104,6 +104,12 @@ impl Client {
         self.post_text(path, &body.to_string()).await
     }
 
+    /// Changes the policy of a queue.
+    pub(crate) async fn change_policy(&self, queue: &str, policy: Value) {
+        let path = format!("/v1/codeq/admin/topics/{queue}");
+        assert!(self.send("PATCH", &path, Some(policy.to_string().as_bytes())).await.status < 300);
+    }
+
     /// Posts a text to a route under `/v1/codeq`.
     pub(crate) async fn post_text(&self, path: &str, body: &str) -> Response {
         self.send("POST", &format!("/v1/codeq{path}"), Some(body.as_bytes())).await

@@ -83,25 +83,32 @@ async fn a_restore_keeps_the_retention_of_the_leader() {
     server.stop().await;
 }
 
-/// Goal: keys that outlast a short retention hold more slices than SQLite combines in one query. The server still
-/// writes checkpoints and backups, starts again, and finds the task of each key.
+/// Goal: many different retention times need more slices than SQLite combines in one query. The server still writes
+/// checkpoints and backups, starts again, and finds the task of each key.
 #[tokio::test]
-async fn keys_can_hold_more_than_500_slices() {
+async fn a_shard_can_have_more_than_500_slices() {
     const SLICES: u32 = 510;
     let directory = tempfile::tempdir().expect("a directory");
     let mut settings = settings_in(directory.path());
     settings.node.clock = cluster::Clock::manual();
-    settings.policy.retention.completed = Millis::from_secs(30 * 60);
-    let task = |number: u32| json!({"command": "mail", "payload": 1, "idempotencyKey": number.to_string()});
+    settings.policy.idempotency_window = Millis::from_secs(3_000);
+    let task =
+        |number: u32| json!({"command": "mail", "payload": 1, "maxAttempts": 1, "idempotencyKey": number.to_string()});
     let server = Running::start(settings.clone()).await;
     let client = server.client();
     let mut ids = Vec::new();
     for number in 0..SLICES {
+        let seconds = 3_600.0 * 1.07_f64.powf((number / 3).into());
+        client.change_policy("mail", json!({"retentionSeconds": seconds as u64})).await;
         let id = client.create(task(number)).await;
         client.post("/tasks/claim", json!({"commands": ["mail"]})).await.expect(200);
-        client.post(&format!("/tasks/{id}/result"), json!({"status": "COMPLETED"})).await.expect(200);
+        let (verb, report) = match number % 3 {
+            0 => ("result", json!({"status": "COMPLETED"})),
+            1 => ("result", json!({"status": "FAILED", "error": "no"})),
+            _ => ("nack", json!({})),
+        };
+        client.post(&format!("/tasks/{id}/{verb}"), report).await.expect(200);
         ids.push(id);
-        settings.node.clock.advance(Millis::from_secs(120));
     }
     server.stop().await;
 

@@ -237,6 +237,26 @@ async fn failed_results_are_listed_and_repeated() {
     server.stop().await;
 }
 
+/// Goal: a completed task that is sent again keeps its one record, whichever slice has it.
+#[tokio::test]
+async fn a_redelivery_finds_the_record_of_a_completed_task() {
+    let server = Running::start(with_loopback(settings())).await;
+    let (client, receiver) = (server.client(), Receiver::start(&[200; 4]).await);
+    for key in [None, Some("once")] {
+        let task = json!({"command": "mail", "payload": 1, "webhook": receiver.url, "idempotencyKey": key});
+        let id = client.create(task).await;
+        client.post("/tasks/claim", json!({"commands": ["mail"]})).await.expect(200);
+        client.post(&format!("/tasks/{id}/result"), json!({"status": "COMPLETED", "result": {}})).await.expect(200);
+        until_noted(&client, &id, "webhook_delivered", 1).await;
+        client.change_policy("mail", json!({"retentionSeconds": 3_600})).await;
+        client.post(&format!("/tasks/{id}/redeliver"), json!({})).await.expect(202);
+        until_noted(&client, &id, "webhook_delivered", 2).await;
+    }
+    let listed = client.get("/v1/codeq/tasks?consistency=linearizable").await.expect(200);
+    assert_eq!(listed["tasks"].as_array().map(Vec::len), Some(2), "{listed}");
+    server.stop().await;
+}
+
 /// Goal: a receiver that never answers delays neither other receivers nor requests, and its callback survives a
 /// restart.
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Deletes ended tasks during the request: by their retention times, as codeQ does, or by their age.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::json::Seconds;
 use api::v1::CleanupBody;
@@ -11,8 +11,8 @@ use base::{Millis, ScheduleTime, ShardId};
 use cluster::Freshness;
 use queue::listing::{Listing, Order, Place, Reached, Search, decode_places, encode_places};
 use queue::op::{Delete, Discard};
-use queue::search::Filter;
-use queue::{Policy, State, TaskView, idempotency};
+use queue::search::{Filter, RetainedBy};
+use queue::{Policy, State, TaskKey, TaskView, idempotency};
 
 use crate::caller::Caller;
 use crate::cursor::{LIMIT_MAX, ListId, PageRequest};
@@ -59,7 +59,9 @@ pub(super) async fn run(
     let selected = lists::make_visible(shards, &reading, &all).await?;
     let (_, policy) = shards.read(ShardId(0), queries::policy(), Freshness::STALE).await?;
     let before = before.unwrap_or_else(|| shards.now());
-    let mut cleanup = Cleanup { shards, reading, selected, all, policy: &policy, before, most, deleted: 0, kept: 0 };
+    let frees_keys = body.keyed == Some(true);
+    let mut cleanup =
+        Cleanup { shards, reading, selected, all, policy: &policy, before, frees_keys, most, deleted: 0, kept: 0 };
     let next_cursor = match age {
         Some(age) => cleanup.by_age(age, body).await?,
         None => {
@@ -92,6 +94,8 @@ struct Cleanup<'a> {
     all: Filter,
     policy: &'a Policy,
     before: ScheduleTime,
+    /// Whether it also deletes tasks whose idempotency keys are bound.
+    frees_keys: bool,
     most: usize,
     deleted: usize,
     kept: usize,
@@ -101,17 +105,21 @@ impl Cleanup<'_> {
     /// Deletes up to `most` tasks whose retention time and idempotency window are over at `before`.
     async fn by_retention(&mut self) -> ApiResult<()> {
         let (policy, before) = (self.policy, self.before);
-        let keeps = |task: &TaskView| has_recent_key(task, policy, before);
         for (states, retention) in [
             (&[State::Completed][..], policy.retention.completed),
             (&[State::Failed, State::Cancelled], policy.retention.failed),
             (&[State::Dead], policy.retention.dead),
         ] {
-            let Some(latest) = before.0.checked_sub(retention.0) else { continue };
-            let filter = self.ended_by(states, latest);
-            let mut next = Some(Places::new());
-            while let Some(places) = next.filter(|_| self.deleted < self.most) {
-                next = self.delete_page(&filter, places, self.most - self.deleted, keeps).await?;
+            let sources = [
+                (RetainedBy::Settings, before.0.saturating_sub(retention.0)),
+                (RetainedBy::PolicyUntil(before), before.0),
+            ];
+            for (source, latest) in sources {
+                let filter = Filter { retained_by: Some(source), ..self.ended_by(states, latest) };
+                let mut next = Some(Places::new());
+                while let Some(places) = next.filter(|_| self.deleted < self.most) {
+                    next = self.delete_page(&filter, places, self.most - self.deleted).await?;
+                }
             }
         }
         Ok(())
@@ -120,8 +128,8 @@ impl Cleanup<'_> {
     /// Deletes or keeps up to `most` tasks. Returns a cursor if more may follow, so that no request reads a kept task
     /// again.
     async fn by_age(&mut self, age: Millis, body: &CleanupBody<'_>) -> ApiResult<Option<String>> {
-        let (policy, now) = (self.policy, self.before);
-        let (dead, keyed) = (body.dead == Some(true), body.keyed == Some(true));
+        let now = self.before;
+        let (dead, keyed) = (body.dead == Some(true), self.frees_keys);
         let mut list = ListId::new("cleanup", &self.all.tenant);
         list.parameter("selection", &format!("{} {dead} {keyed}", age.0));
         let page = PageRequest { list, limit: LIMIT_MAX, cursor: body.cursor.as_deref().map(str::to_owned) };
@@ -129,14 +137,9 @@ impl Cleanup<'_> {
         let mut states = vec![State::Completed, State::Failed, State::Cancelled];
         states.extend(dead.then_some(State::Dead));
         let filter = self.ended_by(&states, latest);
-        // A key with a mode is free when its task has ended.
-        let keeps = |task: &TaskView| {
-            let has_mode = task.options.as_deref().is_some_and(|options| options.idempotency_mode.is_some());
-            !keyed && !has_mode && has_recent_key(task, policy, now)
-        };
         while self.deleted + self.kept < self.most {
             let left = self.most - self.deleted - self.kept;
-            let Some(next) = self.delete_page(&filter, places, left, keeps).await? else { return Ok(None) };
+            let Some(next) = self.delete_page(&filter, places, left).await? else { return Ok(None) };
             places = next;
         }
         let mut cursor: Vec<u8> = Vec::new();
@@ -150,13 +153,7 @@ impl Cleanup<'_> {
     }
 
     /// Deletes or keeps up to `limit` tasks after `places`, the oldest first. Returns where the next page begins.
-    async fn delete_page(
-        &mut self,
-        filter: &Filter,
-        places: Places,
-        limit: usize,
-        keeps: impl Fn(&TaskView) -> bool,
-    ) -> ApiResult<Option<Places>> {
+    async fn delete_page(&mut self, filter: &Filter, places: Places, limit: usize) -> ApiResult<Option<Places>> {
         self.shards.check_running()?;
         let search = Search {
             filter: filter.clone(),
@@ -167,7 +164,10 @@ impl Cleanup<'_> {
         };
         let listing = Listing::new(search, places);
         let mut found = lists::search_visible(self.shards, &self.reading, &self.selected, listing, None).await?.value;
-        self.kept += found.tasks.extract_if(.., |task| keeps(task)).count();
+        if !self.frees_keys {
+            let keyed = self.with_bound_keys(&found.tasks).await?;
+            self.kept += found.tasks.extract_if(.., |task| keyed.contains(&(task.id.shard, task.id.key))).count();
+        }
         for tasks in found.tasks.chunks(LIMIT_MAX) {
             let mut deletions = MultiSubmit::default();
             for task in tasks {
@@ -181,11 +181,23 @@ impl Cleanup<'_> {
         }
         Ok((found.reached != Reached::End).then_some(found.places))
     }
+
+    /// Returns the tasks whose idempotency keys are still bound at `before`.
+    async fn with_bound_keys(&self, tasks: &[TaskView]) -> ApiResult<BTreeSet<(ShardId, TaskKey)>> {
+        let mut bound = BTreeSet::new();
+        for shard in self.selected.iter().copied() {
+            let of_shard = tasks.iter().filter(|task| task.id.shard == shard);
+            let keys: Vec<_> = of_shard.filter_map(|task| Some((task.id.key, key_scope(task)?))).collect();
+            let (_, ends) = self.shards.read(shard, queries::key_ends(keys.clone()), Freshness::STALE).await?;
+            let lasting = keys.iter().zip(ends).filter(|(_, end)| *end > Some(self.before));
+            bound.extend(lasting.map(|((task, _), _)| (shard, *task)));
+        }
+        Ok(bound)
+    }
 }
 
-/// Returns whether a task has an idempotency key whose window is not over at `time`.
-fn has_recent_key(task: &TaskView, policy: &Policy, time: ScheduleTime) -> bool {
-    !task.idempotency_key.is_empty() && time < task.created_at + policy.idempotency_window
+fn key_scope(TaskView { tenant, command, idempotency_key, .. }: &TaskView) -> Option<[u8; 16]> {
+    (!idempotency_key.is_empty()).then(|| idempotency::scope_digest(tenant, command, idempotency_key))
 }
 
 /// Returns the latest end of the tasks to delete, and where the search continues.
@@ -195,8 +207,7 @@ fn decode_cursor(bytes: &[u8]) -> Result<(u64, Places), Malformed> {
 }
 
 fn deletion(task: &TaskView) -> Proposal<'_, ()> {
-    let TaskView { tenant, command, idempotency_key, .. } = task;
-    let key = (!idempotency_key.is_empty()).then(|| idempotency::scope_digest(tenant, command, idempotency_key));
+    let (tenant, key) = (&task.tenant, key_scope(task));
     match task.state {
         State::Completed => {
             let finished_at = task.finished_at.unwrap_or(task.updated_at);

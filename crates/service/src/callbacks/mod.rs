@@ -8,15 +8,16 @@ use auth::Action;
 use base::codec::{Malformed, Reader, Write};
 use base::{Position, ShardId};
 use cluster::Freshness;
-use queue::version::RESTART_SINCE;
+use queue::checkpoint::COMPLETED;
+use queue::version::{RESTART_SINCE, V0_6};
 use queue::webhooks::{CallbackId, CallbackOp, CallbacksOf, Resend, ending_of};
-use queue::{Rejection, TaskId, TaskKey};
+use queue::{Rejection, State, TaskId, TaskKey};
 
 use crate::caller::Caller;
 use crate::checks::no_unknown_field;
 use crate::create::WebhookGate;
 use crate::cursor::PageRequest;
-use crate::error::{LegacyErrorText, task_not_found};
+use crate::error::{LegacyErrorText, rows_unavailable, task_not_found};
 use crate::filter::{after, bad, before, unknown_parameter};
 use crate::multi_submit::MultiSubmit;
 use crate::reading::{Consistency, Observed, ReadOptions};
@@ -150,6 +151,22 @@ impl Callbacks {
             .map(|()| (position, Callback { state: PENDING, tries: 0, error: String::new(), ..shown(kept) })))
     }
 
+    /// Returns the slice of a completed task, unless a member is too old for an operation that names it.
+    async fn slice_of(&self, id: TaskId) -> ApiResult<Option<u32>> {
+        let node = self.shards.node();
+        if node.older(V0_6).is_some() {
+            return Ok(None);
+        }
+        let find =
+            async || node.find_row(id.shard, &[COMPLETED], id.key.0 as i64).await.map_err(|why| rows_unavailable(&why));
+        let found = match find().await? {
+            None if node.show(self.shards.propose_timeout()).await => find().await?,
+            None => return Err(Box::new(Problem::new(Code::TooStale, "this node has not saved the task yet"))),
+            found => found,
+        };
+        found.map(|(_, row)| Some(row.slice)).ok_or_else(|| task_not_found(LegacyErrorText::Tasks))
+    }
+
     /// Sends the result of an ended task to its webhook again.
     pub async fn redeliver(&self, caller: Caller<'_>, id: &str) -> ApiResult<(Position, Callback)> {
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
@@ -170,8 +187,16 @@ impl Callbacks {
         if let Some(restarted) = self.restart_one(caller, id, Some(ending)).await? {
             return Ok(restarted);
         }
-        let resend =
-            Resend { tenant: &task.tenant, command: &task.command, task: id.key, ending, url: &task.webhook, ended };
+        let slice = if task.state == State::Completed { self.slice_of(id).await? } else { None };
+        let resend = Resend {
+            tenant: &task.tenant,
+            command: &task.command,
+            task: id.key,
+            ending,
+            url: &task.webhook,
+            ended,
+            slice,
+        };
         let callback = Callback {
             task_id: id.to_string(),
             command: task.command.to_string(),

@@ -343,7 +343,8 @@ impl<'a> Model<'a> {
             Some(Stage::Ended { .. }) => return Err(Rejection::RecordChanged),
             Some(_) => return Err(Rejection::NotEnded),
         }
-        if !self.slices.iter().any(|slice| slice.kind == State::Completed && finished_at < slice.closes) {
+        let mut completed = self.slices.iter().filter(|slice| slice.kind == State::Completed);
+        if !completed.any(|slice| (slice.opens.unwrap_or(0)..slice.closes).contains(&finished_at)) {
             return Err(Rejection::NotLive);
         }
         if self.tasks.contains_key(&key) {

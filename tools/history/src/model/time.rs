@@ -19,7 +19,11 @@ impl Model<'_> {
             let rest = self.end_of(&self.slices[place]).saturating_sub(self.schedule);
             if rest > 0 && rest <= by.saturating_add(DAY) {
                 let keyed = (self.lease + rest.min(DAY)).saturating_sub(self.policy.idempotency_window.0);
-                self.slices[place].last_keyed = self.slices[place].last_keyed.max(Some(keyed));
+                let slice = &mut self.slices[place];
+                match self.has_adopted {
+                    true => slice.held_until = slice.held_until.max(Some(self.lease + rest.min(DAY))),
+                    false => slice.last_keyed = slice.last_keyed.max(Some(keyed)),
+                }
             }
         }
         Outcome::Done
@@ -27,10 +31,12 @@ impl Model<'_> {
 
     /// Sets the schedule clock to that of the entry. No task is kept longer than one that ends now.
     pub(super) fn reset_time(&mut self) -> Outcome {
-        self.schedule = self.stamped;
+        let back = std::mem::replace(&mut self.schedule, self.stamped).saturating_sub(self.stamped);
         for place in 0..self.slices.len() {
             let kept = self.kept(self.slices[place].kind);
             let latest = self.schedule.saturating_add((kept / 16).max(1_000)).saturating_add(kept);
+            let moved = self.slices[place].drops.filter(|_| self.has_adopted).map(|drops| drops.saturating_sub(back));
+            let latest = latest.max(moved.unwrap_or(0));
             if self.end_of(&self.slices[place]) > latest {
                 self.slices[place].drops = Some(latest);
             }

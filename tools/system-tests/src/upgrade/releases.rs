@@ -31,7 +31,7 @@ pub const RELEASES: [Release; 4] = [
 ];
 
 /// The data format that the program under test writes.
-const FORMAT: u32 = 4;
+const FORMAT: u32 = 5;
 
 impl Release {
     /// Whether the release reads the data directories and snapshots of the program under test.

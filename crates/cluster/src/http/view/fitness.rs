@@ -40,7 +40,8 @@ impl Inspection {
         let hung = self.hung_disk(id).map(|_| "its disk does not respond".into());
         let damaged = is_damaged.then(|| "its data is damaged".into());
         let slow = || self.has_slow_disk(id).then(|| "its disk is slow".into());
-        hung.or(damaged).or_else(|| self.why_behind(id)).or_else(slow).or_else(connecting)
+        let stalling = || self.alarm_of(id, Alarm::Stalling).map(|_| "it stalls on and off".into());
+        hung.or(damaged).or_else(|| self.why_behind(id)).or_else(slow).or_else(stalling).or_else(connecting)
     }
 
     /// Leaders keep little log for a member with a slow disk, so it can need a snapshot at any time.
@@ -53,8 +54,12 @@ impl Inspection {
 
     /// The text of a member's alarm for a hung disk.
     pub(crate) fn hung_disk(&self, id: u64) -> Option<&String> {
+        self.alarm_of(id, Alarm::DiskHung)
+    }
+
+    fn alarm_of(&self, id: u64, alarm: Alarm) -> Option<&String> {
         let alarms = self.members.observed.alarms.get(&id)?;
-        alarms.iter().find(|(name, ..)| *name == Alarm::DiskHung.name()).map(|(_, text, _)| text)
+        alarms.iter().find(|(name, ..)| *name == alarm.name()).map(|(_, text, _)| text)
     }
 
     /// The pairs of members that are both reachable, but have no working connections with each other. Each pair has

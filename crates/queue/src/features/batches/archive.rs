@@ -222,6 +222,11 @@ impl Archive {
         !self.slices.is_empty()
     }
 
+    /// Returns when [`Archive::drop_slices`] has work again.
+    pub(super) fn next_drop(&self, kept_for: Millis) -> Option<ScheduleTime> {
+        self.slices.front().map(|(_, closes)| *closes + kept_for)
+    }
+
     /// Deletes the closed batches whose time is over.
     pub(super) fn drop_slices(&mut self, now: ScheduleTime, kept_for: Millis) {
         while let Some((number, _)) = self.slices.front().copied().filter(|(_, closes)| *closes + kept_for <= now) {

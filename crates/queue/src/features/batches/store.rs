@@ -387,7 +387,8 @@ impl Feature for Batches {
 
     /// An entry moves one page, so another one can be due already. A past time would cost a pause after each page.
     fn next_due(&self, now: Stamps) -> NextDue {
-        let schedule = self.next_page_at().map(|time| time.max(now.schedule + Millis(1)));
+        let page = self.next_page_at().map(|time| time.max(now.schedule + Millis(1)));
+        let schedule = page.into_iter().chain(self.archive.next_drop(self.limits.kept_for)).min();
         NextDue { schedule, ..NextDue::default() }
     }
 

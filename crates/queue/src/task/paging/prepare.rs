@@ -95,7 +95,10 @@ impl TaskStore {
         let mut leaving: Vec<u64> = expired.map(|(_, key)| *key).collect();
         // Claims end the expired tasks that the due phase has left.
         let passed_over = if leaving.len() == limit { limit } else { 0 };
-        leaving.extend(due.first_delays(now, limit, |queue| &self.tasks.queue(queue).delayed));
+        match self.turns(now) {
+            Some(turns) => leaving.extend(turns),
+            None => leaving.extend(due.first_delays(now, limit, |queue| &self.tasks.queue(queue).delayed)),
+        }
         leaving.extend(reach.tasks.iter().map(|(key, _)| key.0));
 
         let mut taken = BTreeMap::new();

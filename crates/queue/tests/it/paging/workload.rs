@@ -231,7 +231,7 @@ impl Workload {
             let view = self.task(shard, REDRIVABLE)?;
             let (tenant, command, task) = (&*view.tenant, &*view.command, view.id.key);
             let (ending, ended) = (ending_of(&view), view.updated_at);
-            let resend = Resend { tenant, command, task, ending, url: &view.webhook, ended };
+            let resend = Resend { tenant, command, task, ending, url: &view.webhook, ended, slice: None };
             return Some(encoded(&Op::Callback(CallbackOp::Resend(resend))));
         }
         let of = CallbacksOf { has_failed: Some(false), limit: 4, ..CallbacksOf::default() };

@@ -82,7 +82,7 @@ pub use verify::verify_file;
 use views::make_views;
 
 /// The highest format that this program reads.
-const FORMAT_MAX: i64 = 4;
+const FORMAT_MAX: i64 = 5;
 
 /// Returns the format of files with this schema: [`FORMAT_MAX`] if the schema has grown, otherwise 1.
 fn format_of(schema: &Schema) -> i64 {

@@ -37,6 +37,8 @@ pub struct Model<'a> {
     pub(crate) policy: Policy,
     /// See [`Op::Conserve`].
     pub(crate) is_conserving: bool,
+    /// See [`Op::AdoptRules`].
+    pub(crate) has_adopted: bool,
     /// Index of the current entry, and the number of tasks that it has created.
     pub(crate) index: u64,
     pub(crate) created: u64,
@@ -51,8 +53,11 @@ pub struct Model<'a> {
     pub(crate) ready: BTreeMap<(Queue<'a>, u8), BTreeMap<u64, u64>>,
     /// The position of the next task that becomes ready.
     pub(crate) next_place: u64,
-    /// Deadlines of leased and delayed tasks on each clock, as time and key.
+    /// The sum of all outages. Delays count it in addition to the lease clock.
+    pub(crate) outages: u64,
+    /// The ends of leases, of delays and of waits for a start time, as time and key.
     pub(crate) due_by_lease: BTreeSet<(u64, u64)>,
+    pub(crate) due_by_delay: BTreeSet<(u64, u64)>,
     pub(crate) due_by_schedule: BTreeSet<(u64, u64)>,
     /// Times at which tasks expire, also of tasks that are leased.
     pub(crate) expiries: BTreeSet<(u64, u64)>,
@@ -248,6 +253,10 @@ pub(crate) struct Slice {
     /// Time on the lease clock when the last task with an idempotency key was added. The slice is kept at least as long
     /// as that key.
     pub(crate) last_keyed: Option<u64>,
+    /// Time on the schedule clock at which its first task has ended. `None` under the rules before 0.6.
+    pub(crate) opens: Option<u64>,
+    /// Time on the lease clock until which a step of the schedule clock keeps it.
+    pub(crate) held_until: Option<u64>,
     pub(crate) members: Vec<u64>,
 }
 
@@ -269,6 +278,9 @@ impl<'a> Model<'a> {
             due_per_entry: run.due_per_entry,
             policy: run.policy,
             is_conserving: false,
+            has_adopted: false,
+            outages: 0,
+            due_by_delay: BTreeSet::new(),
             index: 0,
             created: 0,
             expired: 0,

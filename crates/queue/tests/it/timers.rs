@@ -1,0 +1,82 @@
+//! Due times across outages and beside the backlogs of other queues.
+
+use base::Millis;
+use base::machine::StateMachine;
+use queue::op::{Create, ReadyAt};
+use queue::options::TaskMetadata;
+use queue::{Op, Outcome, State, TaskId};
+
+use crate::support::{Shard, claim};
+
+fn adopted() -> Shard {
+    let mut shard = Shard::new(1_767_225_600_000);
+    shard.apply(&Op::AdoptRules);
+    shard
+}
+
+fn create(shard: &mut Shard, command: &str, schedule: ReadyAt) -> TaskId {
+    match shard.apply(&Op::Create(Create { schedule, ..Create::new("acme", command, b"1") })) {
+        Outcome::Created(created) => created.id,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Goal: after an outage, tasks are ready in the order of their times, a later one keeps its time, and a lease holds.
+#[test]
+fn an_outage_counts_for_delays_and_not_for_leases() {
+    let (shard, hours) = (&mut adopted(), |count: u64| Millis(count * 3_600_000));
+    let (begun, leased) = (shard.stamps.schedule, create(shard, "mail", ReadyAt::Now));
+    claim(shard, "w");
+    let times = [ReadyAt::After(hours(3)), ReadyAt::At(begun + hours(2)), ReadyAt::After(hours(1))];
+    let [third, second, first] = times.map(|time| create(shard, "mail", time));
+    let later = create(shard, "mail", ReadyAt::After(hours(9)));
+    shard.apply(&Op::CountOutage(hours(8)));
+    shard.jump_wall_clock(hours(8));
+    shard.restart();
+    let claimed: Vec<_> = std::iter::from_fn(|| claim(shard, "w")).map(|grant| grant.task.id).collect();
+    assert_eq!(claimed, [first, second, third]);
+    let task = |id| shard.task(id).expect("it is live");
+    assert_eq!((task(later).run_at, task(leased).state), (Some(begun + hours(9)), State::Leased));
+    assert_eq!(
+        shard.machine.digest(),
+        Some(6_306_626_128_396_901_171),
+        "members of two versions must compute the same digest"
+    );
+}
+
+/// Goal: a task is ready with the first entry, although expiries and earlier tasks of one or many queues fill it.
+#[test]
+fn queues_take_turns_when_many_tasks_are_due() {
+    for queues in [1, 20] {
+        let shard = &mut adopted();
+        shard.machine.limit_due(4);
+        let begun = shard.stamps.schedule;
+        let both = |after: u64| [ReadyAt::After(Millis(after)), ReadyAt::At(begun + Millis(after))];
+        for number in 0..60 {
+            for time in both(1_000) {
+                create(shard, &format!("busy-{}", number % queues), time);
+            }
+            let options = TaskMetadata { expires_at: Some(begun + Millis(500)), ..TaskMetadata::default() }.stored();
+            shard.apply(&Op::Create(Create { options, ..Create::new("acme", "expiring", b"1") }));
+        }
+        let others = both(2_000).map(|time| create(shard, "other", time));
+        shard.advance(Millis(2_000));
+        shard.tick();
+        assert_eq!(others.map(|id| shard.task(id).map(|task| task.state)), [Some(State::Ready); 2]);
+        assert!(shard.machine.next_due().overdue);
+    }
+}
+
+/// Goal: a task does not overtake earlier ones of its queue that wait on the other clock and fill several entries.
+#[test]
+fn a_queue_keeps_its_order_when_many_tasks_are_due() {
+    let shard = &mut adopted();
+    shard.machine.limit_due(4);
+    let begun = shard.stamps.schedule;
+    let times = [ReadyAt::After(Millis(1_000)), ReadyAt::At(begun + Millis(2_000)), ReadyAt::After(Millis(3_000))];
+    let created: Vec<_> = times.iter().flat_map(|time| [*time; 10]).map(|time| create(shard, "mail", time)).collect();
+    shard.advance(Millis(3_000));
+    shard.tick();
+    let claimed: Vec<_> = std::iter::from_fn(|| claim(shard, "w")).map(|grant| grant.task.id).collect();
+    assert_eq!(claimed, created);
+}

@@ -1,0 +1,100 @@
+//! Why the wall time is ahead of a shard's clock, and what follows from that.
+//!
+//! | cause | evidence | schedule clock | delays | deletions |
+//! |---|---|---|---|---|
+//! | all nodes were stopped | this process has not seen the shard run | steps | advance | wait on a single node |
+//! | the machines slept | a clock that includes sleep | steps | advance | happen |
+//! | the clocks were set, or virtual machines were frozen | none | steps, up to a week | do not advance | wait |
+
+use base::{Millis, Mono};
+
+use crate::event::Now;
+use crate::time::{Agreement, SKEW_MAX};
+
+/// The schedule clock makes up for a shorter lag by its rate.
+const STEP_MIN: Millis = Millis(2 * SKEW_MAX.0);
+
+/// A longer step of running clocks is probably a wrong date. Only an operator or an election follows it.
+const UNEXPLAINED_STEP_MAX: Millis = Millis(7 * 24 * 3_600_000);
+
+/// Longest step without evidence that postpones no deletion.
+const HARMLESS_STEP_MAX: Millis = Millis(3_600_000);
+
+/// How long a leader waits for the clocks of the others: after a step of its own one, and if those differ that it has
+/// heard first.
+const WAIT_AFTER_STEP: Millis = Millis(1_000);
+const WAIT_AFTER_START: Millis = Millis(3_000);
+
+/// What a replica knows about the time since it last saw its shard run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Outages {
+    has_seen_it_run: bool,
+    slept: Millis,
+    /// When this node's wall clock last stepped.
+    stepped_at: Option<Mono>,
+    /// When this process first knew the clocks of a majority.
+    known_since: Option<Mono>,
+    /// The agreed time may be about to step, so the leader stamps nothing.
+    pub(crate) is_in_doubt: bool,
+}
+
+impl Outages {
+    /// Records a step of this node's wall clock, of which the machine has `slept` some or nothing.
+    pub(crate) fn on_step(&mut self, now: Mono, slept: Millis) {
+        (self.stepped_at, self.slept) = (Some(now), self.slept + slept);
+    }
+
+    /// Records that the shard's clocks are current.
+    pub(crate) fn on_running(&mut self) {
+        (self.has_seen_it_run, self.slept) = (true, Millis(0));
+    }
+
+    /// Records that the shard continues from a backup, whose age is an outage.
+    pub(crate) fn on_restored(&mut self) {
+        self.has_seen_it_run = false;
+    }
+
+    /// Updates [`Outages::is_in_doubt`].
+    pub(crate) fn weigh(&mut self, now: Now, agreement: Agreement) {
+        self.known_since = self.known_since.or(agreement.time(now).map(|_| now.mono));
+        let is_within = |since: Option<Mono>, wait| since.is_some_and(|since| now.mono - since < wait);
+        self.is_in_doubt = (is_within(self.stepped_at, WAIT_AFTER_STEP) && agreement.clock_ahead(now) > 0)
+            || (is_within(self.known_since, WAIT_AFTER_START) && !agreement.is_settled());
+    }
+
+    /// Returns the step of a running schedule clock that is `lag` behind the agreed time.
+    pub(crate) fn step(&self, lag: Millis) -> Millis {
+        if lag > STEP_MIN && lag <= self.slept + UNEXPLAINED_STEP_MAX { lag } else { Millis(0) }
+    }
+
+    /// Returns the part of a step that has passed while no node ran.
+    pub(crate) fn outage(&self, step: Millis) -> Millis {
+        if self.has_seen_it_run { step.min(self.slept) } else { step }
+    }
+
+    /// Returns whether a step could be a wrong date that deletes much.
+    pub(crate) fn is_suspect(&self, step: Millis) -> bool {
+        step > self.slept + HARMLESS_STEP_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NIGHT: Millis = Millis(8 * 3_600_000);
+    const MONTH: Millis = Millis(90 * NIGHT.0);
+
+    #[test]
+    fn only_a_start_and_sleep_explain_a_step() {
+        let judged = |outages: &Outages, lag| (outages.step(lag), outages.outage(lag), outages.is_suspect(lag));
+        let mut outages = Outages::default();
+        assert_eq!(judged(&outages, NIGHT), (NIGHT, NIGHT, true));
+        outages.on_running();
+        assert_eq!(judged(&outages, NIGHT), (NIGHT, Millis(0), true));
+        assert_eq!([STEP_MIN, MONTH].map(|lag| outages.step(lag)), [Millis(0); 2]);
+        outages.on_step(Mono(0), MONTH);
+        assert_eq!(judged(&outages, MONTH), (MONTH, MONTH, false));
+        assert_eq!(judged(&outages, MONTH + NIGHT), (MONTH + NIGHT, MONTH, true));
+    }
+}
