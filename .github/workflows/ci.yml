@@ -54,7 +54,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [seeds, workflows, planted, fuzz, counterparts, faults, full, backlog, soak, packages, cross, audit, timed, newest, load]
+        job: [seeds, workflows, planted, fuzz, counterparts, faults, full, backlog, age, packages, cross, audit, timed, newest, load]
     steps:
       - uses: actions/checkout@v5
         with:

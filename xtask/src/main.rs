@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
+mod age;
 mod backlog;
 mod bench;
 mod binary;
@@ -35,7 +36,6 @@ mod sdks;
 mod semver;
 mod sim;
 mod site;
-mod soak;
 mod surface;
 mod systemd;
 mod tidy;
@@ -92,8 +92,9 @@ enum Command {
     Semver,
     /// Compare the routes, messages, settings, commands, error codes and metrics with the last release.
     Surface(programs::Program),
-    /// Run three nodes with little memory and small disks for an hour, and check that they stay healthy.
-    Soak(soak::SoakArgs),
+    /// Take real nodes through a year on a shifted clock, and check the guarantees.
+    #[command(alias = "soak")]
+    Age(age::AgeArgs),
     /// Fuzz the parsers with coverage feedback. Requires a C++ compiler.
     Fuzz(fuzz::FuzzArgs),
     /// Build the container image without a registry or network, and test it.
@@ -151,7 +152,7 @@ fn main() -> ExitCode {
         Command::Workflows(args) => workflows::run(&args),
         Command::Semver => semver::run(),
         Command::Surface(args) => surface::run(&args),
-        Command::Soak(args) => soak::run(&args),
+        Command::Age(args) => age::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Image(args) => image::run(&args),
         Command::Pgo => pgo::run(),

@@ -1,4 +1,4 @@
-//! Tests real clusters under load: [`faults`], [`full`], [`backlog`], [`upgrade`] and [`soak`]. [`workflows`] is a
+//! Tests real clusters under load: [`faults`], [`full`], [`backlog`], [`upgrade`] and [`age`]. [`workflows`] is a
 //! property test. `docs/internals/faults.md` describes them.
 //!
 //! `tests/system.rs` has one test for each scenario, and cargo-nextest runs them. The benchmarks of xtask use the same
@@ -9,6 +9,7 @@
 
 #![expect(clippy::print_stdout, reason = "the scenarios print their figures")]
 
+pub mod age;
 pub mod backlog;
 mod cap;
 pub mod cluster;
@@ -21,7 +22,6 @@ pub mod full;
 mod ledger;
 pub mod load;
 mod nodes;
-pub mod soak;
 pub mod upgrade;
 pub mod variables;
 pub mod workflows;

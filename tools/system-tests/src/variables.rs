@@ -23,17 +23,8 @@ pub const ONLY: &str = "CODEQ_TEST_ONLY";
 pub const NODES: &str = "CODEQ_TEST_NODES";
 /// Upgrade: the folder with the released programs, each as `COMMIT/codeq`.
 pub const RELEASED: &str = "CODEQ_TEST_RELEASED";
-/// Soak: the length of the run.
-pub const MINUTES: &str = "CODEQ_TEST_MINUTES";
-/// Soak: the time for which the features are used after each event.
-pub const CALM_SECONDS: &str = "CODEQ_TEST_CALM_SECONDS";
-/// Soak: the memory of each node.
-pub const MEMORY_MIB: &str = "CODEQ_TEST_MEMORY_MIB";
-/// Soak and full servers: the disk of each node.
+/// Full servers: the disk of each node.
 pub const DISK_MIB: &str = "CODEQ_TEST_DISK_MIB";
-/// Soak: a JSON object with the conformance subject of each SDK: its folder, its program and its arguments in one
-/// list. Required.
-pub const SUBJECTS: &str = "CODEQ_TEST_SUBJECTS";
 
 /// Returns the value of a variable, or `None` if it is not set.
 pub(crate) fn read<T: FromStr<Err: Display>>(name: &str) -> Result<Option<T>> {

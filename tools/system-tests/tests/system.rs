@@ -1,4 +1,4 @@
-//! One test for each scenario. `cargo xtask faults`, `full`, `upgrade` and `soak` run them with cargo-nextest, and
+//! One test for each scenario. `cargo xtask faults`, `full` and `upgrade` run them with cargo-nextest, and
 //! `.config/nextest.toml` has their groups and time limits.
 
 use system_tests::upgrade::RELEASES;
@@ -70,11 +70,6 @@ upgrades! {
     from_0_3_0: "0.3.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back },
     from_0_4_0: "0.4.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back, backlog: Backlog },
     from_0_5_0: "0.5.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back, backlog: Backlog },
-}
-
-#[test]
-fn soak() -> anyhow::Result<()> {
-    system_tests::soak::test()
 }
 
 #[test]

@@ -92,6 +92,7 @@ const CLUSTERS: &[Step] = &[
     step("full", "cargo xtask full --quick"),
     step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
     step("workflows", "cargo xtask workflows --seeds 6"),
+    step("age", "cargo xtask age --seeds 3 --days 20"),
 ];
 
 const DEPLOYMENT: &[Step] = &[
@@ -139,7 +140,10 @@ pub(super) const RELEASE: &[Stage] = &[
             step("sdks", "cd sdks/typescript; npm ci; npm run build; CODEQ_PROGRAM=$CODEQ npm run test:platforms"),
         ],
     ]),
-    Stage::Lanes(&[&[step("soak", "cargo xtask soak --minutes 10")], &[step("sdks", "cargo xtask sdks --renewal=10")]]),
+    Stage::Lanes(&[
+        &[step("age", "cargo xtask age --seeds 3 --days 90")],
+        &[step("sdks", "cargo xtask sdks --renewal=10")],
+    ]),
     Stage::Lanes(&[
         // These steps start and stop Docker.
         &[
@@ -181,7 +185,7 @@ pub(super) const SEARCHES: &[(u64, Step)] = &[
     (120, step("faults", "cargo xtask faults --seed $SEED")),
     (120, step("full", "cargo xtask full")),
     (60, step("backlog", "cargo xtask backlog")),
-    (60, step("soak", "cargo xtask soak")),
+    (20, step("age", "cargo xtask age --seed $SEED")),
     (25, step("packages", "cargo xtask kubernetes")),
     (20, step("cross", "cargo xtask cross")),
     (1, step("audit", "cargo xtask tool cargo-deny --locked check advisories")),

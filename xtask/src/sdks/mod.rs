@@ -136,27 +136,6 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     Ok(())
 }
 
-/// Builds the conformance subjects of these languages in `folder`. Returns each language with the command of its
-/// subject.
-///
-/// # Errors
-/// Fails if a program cannot be installed or an SDK does not build.
-pub(crate) fn build_subjects(
-    languages: &[String],
-    folder: &Path,
-    program: &Path,
-) -> Result<Vec<(&'static str, Command)>> {
-    copy_sdks(folder)?;
-    let site = Site { folder, program, measured: 0, only: &[] };
-    let build = |sdk: &Sdk| {
-        site.run_steps(&site.today(sdk)?, build_steps(sdk))?;
-        let mut command = Command::new("bash");
-        command.args(["-c", &format!("exec {}", sdk.subject)]).current_dir(folder.join(sdk.name));
-        Ok((sdk.name, command))
-    };
-    choose(languages, install)?.into_iter().map(build).collect()
-}
-
 /// The steps that are enough for the subject.
 fn build_steps(sdk: &Sdk) -> impl Iterator<Item = Step> {
     sdk.steps.iter().copied().filter(|(name, _)| ["build", "install"].contains(name))

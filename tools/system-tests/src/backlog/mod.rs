@@ -1,7 +1,7 @@
 //! Fills nodes that have little memory with a backlog, measures their memory and their start, and drains them while
 //! leaders are killed. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `queue` (the clients), `requests`, `middle`. The soak, an upgrade scenario and the benchmarks use the
+//! Reading order: `queue` (the clients), `requests`, `middle`. An upgrade scenario and the benchmarks use the
 //! same clients.
 
 mod middle;

@@ -32,12 +32,18 @@ pub(super) struct Preload {
     files: [PathBuf; NODES],
 }
 
+/// Compiles a library for `LD_PRELOAD`, and returns its path.
+pub(crate) fn compile(folder: &Folder, name: &str, text: &str) -> Result<PathBuf> {
+    let (source, library) = (folder.within(&format!("{name}.c")), folder.within(&format!("{name}.so")));
+    std::fs::write(&source, text)?;
+    let flags = ["-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-pthread", "-o"];
+    printed(Command::new("cc").args(flags).arg(&library).arg(source).arg("-ldl"))?;
+    Ok(library)
+}
+
 impl Preload {
     pub(super) fn build(folder: &Folder) -> Result<Preload> {
-        let (source, library) = (folder.within("ailments.c"), folder.within("ailments.so"));
-        std::fs::write(&source, include_str!("ailments.c"))?;
-        let flags = ["-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-pthread", "-o"];
-        printed(Command::new("cc").args(flags).arg(&library).arg(source).arg("-ldl"))?;
+        let library = compile(folder, "ailments", include_str!("ailments.c"))?;
         let preload = Preload { library, files: NAMES.map(|name| folder.within(&format!("{name}.ailments"))) };
         (0..NODES).try_for_each(|place| preload.set(place, Ailments::default()))?;
         Ok(preload)

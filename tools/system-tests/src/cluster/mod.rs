@@ -1,6 +1,6 @@
 //! Three nodes as three processes, and operations on them.
 
-mod ailments;
+pub(crate) mod ailments;
 pub(crate) mod links;
 mod names;
 
@@ -343,6 +343,15 @@ impl Cluster {
     /// Fails if the node exits or does not become ready in time.
     pub fn wait_until_ready(&mut self, place: usize) -> Result<()> {
         self.server(place)?.wait_until_ready()
+    }
+
+    /// Fails with the last words of a node that has exited by itself.
+    pub(crate) fn check_running(&mut self) -> Result<()> {
+        for (name, node) in NAMES.iter().zip(&mut self.nodes) {
+            let Some(Server { process, .. }) = &mut node.server else { continue };
+            ensure!(!process.has_ended()?, "{name} has exited: {}", process.lines().pop().unwrap_or_default());
+        }
+        Ok(())
     }
 
     /// Sends SIGKILL to a node.

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -113,8 +113,26 @@ pub(super) fn illnesses(run: &Run) -> Result<()> {
                 println!("{case}: {figures}");
             }
         }
-        Ok(())
+        stall_leader(cluster)
     })
+}
+
+/// Stops the leader for 0.4 of every 0.5 s. It must be named and hand over, and no other node may be stopped.
+fn stall_leader(cluster: &mut Cluster) -> Result<()> {
+    let (ill, begun) = (cluster.leader()?, Instant::now());
+    let is_stalling = |alarm: &Value| alarm["kind"] == "node-stalling" && alarm["member"] == NAMES[ill];
+    let check = format!("/cluster/check/quorum?node={}", NAMES[next(ill)]);
+    wait_until("the stalling leader to be named and replaced", || {
+        cluster.pause(ill)?;
+        std::thread::sleep(Duration::from_millis(400));
+        cluster.resume(ill)?;
+        let is_replaced = cluster.leader_among(&Cluster::others(ill)).is_some();
+        Ok(is_replaced
+            && alarms(cluster, next(ill))?.iter().any(is_stalling)
+            && cluster.get(next(ill), &check)?.status != 200)
+    })?;
+    println!("a leader that stalls on and off: named and replaced after {} ms", begun.elapsed().as_millis());
+    wait_until("the end of all alarms", || Ok(alarms(cluster, ill)?.is_empty()))
 }
 
 impl Illness {

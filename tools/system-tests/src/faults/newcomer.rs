@@ -45,10 +45,6 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
     let patience = PATIENCE + begun.elapsed() * FILLS_PER_JOIN_MAX;
     cluster.restart_all()?;
     let joins = run.under_load(&mut cluster, |cluster, shared| {
-        if run.quick {
-            // About one request is in progress at a time, which leaves a busy machine capacity for the snapshot.
-            shared.pace(run.connections.into());
-        }
         let mut joins = Figures::default();
         for round in 1..=run.rounds(1, 3) {
             cluster.wait_until_whole()?;

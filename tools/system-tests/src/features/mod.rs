@@ -1,4 +1,4 @@
-//! Uses the features of a cluster through all its nodes, and checks their effects. The upgrade and the soak do so
+//! Uses the features of a cluster through all its nodes, and checks their effects. The upgrade does so
 //! between their events.
 
 pub(crate) mod batches;

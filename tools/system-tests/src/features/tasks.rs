@@ -28,11 +28,6 @@ pub(crate) enum Features {
     Reruns,
 }
 
-impl Features {
-    /// The features of the program under test.
-    pub(crate) const ALL: Features = Features::Reruns;
-}
-
 const FEATURES: [(&str, Features, Feature); 8] = [
     ("annotations", Features::Basic, annotations),
     ("operations", Features::Basic, operations),
@@ -147,21 +142,21 @@ fn receive_one() -> Result<(SocketAddr, Receiver<Result<Value>>)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let addr = listener.local_addr()?;
     let (sender, calls) = channel();
-    let answer = |stream: TcpStream| -> Result<Value> {
-        let mut reader = BufReader::new(&stream);
-        let head: Vec<String> =
-            reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-        let length =
-            head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length:")?.trim().parse().ok());
-        let mut body = vec![0; length.context("the call has no Content-Length")?];
-        reader.read_exact(&mut body)?;
-        (&stream).write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")?;
-        Ok(serde_json::from_slice(&body)?)
-    };
     std::thread::spawn(move || {
-        sender.send(listener.accept().map_err(Into::into).and_then(|(stream, _)| answer(stream)))
+        sender.send(listener.accept().map_err(Into::into).and_then(|(stream, _)| answer_call(&stream, 204)))
     });
     Ok((addr, calls))
+}
+
+/// Answers the call of a webhook with `status`, and returns its body.
+pub(crate) fn answer_call(mut stream: &TcpStream, status: u16) -> Result<Value> {
+    let mut reader = BufReader::new(stream);
+    let head: Vec<String> = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length:")?.trim().parse().ok());
+    let mut body = vec![0; length.context("the call has no Content-Length")?];
+    reader.read_exact(&mut body)?;
+    stream.write_all(format!("HTTP/1.1 {status} \r\nContent-Length: 0\r\nConnection: close\r\n\r\n").as_bytes())?;
+    Ok(serde_json::from_slice(&body)?)
 }
 
 fn artifacts(clients: &Clients, queue: &str) -> Result<()> {

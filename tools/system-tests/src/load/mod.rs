@@ -7,7 +7,7 @@
 pub(crate) mod verdict;
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -28,8 +28,6 @@ pub(crate) struct Shared {
     draining: AtomicBool,
     stopped: AtomicBool,
     is_slowed: AtomicBool,
-    /// See [`Shared::pace`].
-    rest_factor: AtomicU32,
     /// Approximate number of tasks that are created and not completed.
     waiting: AtomicI64,
     pub(crate) commands: u64,
@@ -64,9 +62,6 @@ const PAUSE: Duration = Duration::from_millis(2);
 /// Wait between two steps after [`Shared::slow_down`].
 const SLOW_PAUSE: Duration = Duration::from_millis(25);
 
-/// Longest rest after [`Shared::pace`]. A step can include a long poll or an election.
-const REST_MAX: Duration = Duration::from_secs(3);
-
 /// Wait after no server accepted a connection.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
@@ -86,7 +81,6 @@ impl Shared {
             draining: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             is_slowed: AtomicBool::new(false),
-            rest_factor: AtomicU32::new(0),
             waiting: AtomicI64::new(0),
             commands,
             claims_anywhere: true,
@@ -112,12 +106,6 @@ impl Shared {
     /// Makes the connections pause between their steps, so that a long scenario leaves fewer tasks to read back.
     pub(crate) fn slow_down(&self) {
         self.is_slowed.store(true, Ordering::Relaxed);
-    }
-
-    /// Makes each connection rest `factor` times as long as its last step took, so that the load takes the same share
-    /// of a slow machine as of a fast one.
-    pub(crate) fn pace(&self, factor: u32) {
-        self.rest_factor.store(factor, Ordering::Relaxed);
     }
 
     pub(crate) fn drain(&self) {
@@ -228,7 +216,6 @@ impl<'a> Connection<'a> {
                 std::thread::sleep(SLOW_PAUSE);
             }
             let creates = !draining && self.shared.waiting.load(Ordering::Relaxed) < WAITING_MAX;
-            let begun = Instant::now();
             let step = match self.rng.below(20) {
                 0..=6 if creates => self.create(),
                 7..=8 if creates => self.create_batch(),
@@ -239,9 +226,6 @@ impl<'a> Connection<'a> {
             // The loop's condition ends the loop.
             if let Err(LoadEnded) = step {
                 break;
-            }
-            if !draining {
-                std::thread::sleep(REST_MAX.min(begun.elapsed() * self.shared.rest_factor.load(Ordering::Relaxed)));
             }
         }
     }
