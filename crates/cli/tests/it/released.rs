@@ -22,6 +22,9 @@
 //!
 //! `testdata/format-4-first.tar.gz` is from the first commit that wrote format 4, 95eac17. It has ended tasks whose
 //! payloads have stayed in their table, and stored bytes with their quotas.
+//!
+//! `testdata/format-5-first.tar.gz` is from the first commit that wrote format 5, 73fc925. It has outages, digests, and
+//! keys and slices with the times of their queues.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -50,7 +53,7 @@ const KEPT: [&str; 10] = [
 ];
 
 /// The archives, by the part of their name that follows `format-`.
-const FORMATS: [&str; 6] = ["1", "2", "3-first", "3", "4-first", "4"];
+const FORMATS: [&str; 7] = ["1", "2", "3-first", "3", "4-first", "4", "5-first"];
 
 const DONE: &str = r#"{"status":"COMPLETED","result":{}}"#;
 
