@@ -97,7 +97,7 @@ impl<'a> Operator<'a> {
     /// A release with an older data format must refuse the converted directory, and starts with an empty one. Any other
     /// release continues with the directory.
     pub(super) fn start_old_again(&mut self, place: usize) -> Result<()> {
-        if !self.programs.release.reads_new_data() {
+        if self.versions[place] == Version::New && !self.programs.release.reads_new_data() {
             self.start(place, Version::Old)?;
             let (status, log) = self.cluster.wait_until_ended(place)?;
             ensure!(status == Some(UNREADABLE_DATA), "the old program ended with {status:?} on upgraded data:\n{log}");
