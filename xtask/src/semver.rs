@@ -94,7 +94,8 @@ fn reduce_to_reexports(descriptions: &Path) -> Result<()> {
         let (mut internal, mut offered) = (read(name)?, Vec::new());
         for (mut item, definition) in reexports.extract_if(.., |(_, definition)| definition["path"][0] == name) {
             let is_it = |other: &Value| other["path"] == definition["path"] && other["kind"] == definition["kind"];
-            let found = entries(&internal["paths"]).find(|(_, other)| is_it(other));
+            // A crate's tests also link its compiled library, whose items have the same paths.
+            let found = entries(&internal["paths"]).find(|(_, other)| other["crate_id"] == 0 && is_it(other));
             let (defined, _) = found.with_context(|| format!("{name} does not define {definition}"))?;
             let unused_id = u32::MAX - offered.len() as u32;
             (item["id"], item["inner"]["use"]["id"]) = (json!(unused_id), json!(defined.parse::<u32>()?));
