@@ -59,7 +59,7 @@ fn queues_take_turns_when_many_tasks_are_due() {
             let options = TaskMetadata { expires_at: Some(begun + Millis(500)), ..TaskMetadata::default() }.stored();
             shard.apply(&Op::Create(Create { options, ..Create::new("acme", "expiring", b"1") }));
         }
-        let others = both(2_000).map(|time| create(shard, "other", time));
+        let others = [0, 1].map(|clock| create(shard, &format!("other-{clock}"), both(2_000)[clock]));
         shard.advance(Millis(2_000));
         shard.tick();
         assert_eq!(others.map(|id| shard.task(id).map(|task| task.state)), [Some(State::Ready); 2]);
