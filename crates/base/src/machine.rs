@@ -229,8 +229,9 @@ pub trait StateMachine: Sized + Send + 'static {
         Self::newest()
     }
 
-    /// Returns a version that the applied entries require of every member. A leader with other members proposes
-    /// the operations of [`StateMachine::before_unconfirmed_step`] and [`StateMachine::after_outage`] only up to it.
+    /// Returns a version that the applied entries require of every member. A leader proposes the operation of
+    /// [`StateMachine::after_outage`] only up to it, and with other members also that of
+    /// [`StateMachine::before_unconfirmed_step`].
     fn members_since(&self) -> (u32, u32) {
         (0, 0)
     }
@@ -280,8 +281,8 @@ pub trait StateMachine: Sized + Send + 'static {
     }
 
     /// Appends to `operation` the operation that a leader proposes after the shard has stood still for `length`,
-    /// because its nodes were stopped or asleep. It must advance the schedule clock by that time. Returns false if there
-    /// is no such operation.
+    /// because its nodes were stopped or asleep. It must advance the schedule clock by that time. Returns false if
+    /// there is no such operation.
     fn after_outage(&self, length: Millis, operation: &mut Vec<u8>) -> bool {
         let _ = (length, operation);
         false

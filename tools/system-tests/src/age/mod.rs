@@ -39,7 +39,7 @@ const SEASON: u64 = 10 * DAY;
 /// Number of rounds with the released program before an upgrade.
 const RELEASED_ROUNDS: usize = 10;
 
-/// Runs a seed for `days`, on three nodes if it is a multiple of three. An even seed begins with the `released` program.
+/// Runs a seed for `days`, on three nodes if it is a multiple of three. An even seed begins with `released`.
 ///
 /// # Errors
 /// A promise is broken, a node exits, or a request fails.
