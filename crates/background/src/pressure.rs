@@ -58,8 +58,9 @@ impl PressureWatch {
             // This is refused while a member is older.
             drop(shards.submit(shard, &operations::allow_paging()).await);
         }
-        let is_upgraded = shards.node().behind(V0_6).is_none();
-        for shard in shards.led().filter(|shard| is_upgraded && self.usage[usize::from(shard.0)].has_old_rules) {
+        // A node without peers adopts the rules in the first entry of its term, which can follow this reading.
+        let adopts = shards.node().peer_addr().is_some() && shards.node().behind(V0_6).is_none();
+        for shard in shards.led().filter(|shard| adopts && self.usage[usize::from(shard.0)].has_old_rules) {
             drop(shards.submit(shard, &operations::adopt_rules()).await);
         }
         let is_coarse = self.usage.iter().any(|usage| usage.slices >= FINE_SLICES_MAX);
