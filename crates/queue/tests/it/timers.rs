@@ -44,10 +44,10 @@ fn an_outage_counts_for_delays_and_not_for_leases() {
     );
 }
 
-/// Goal: a task is ready with the first entry, although expiries and earlier tasks of one or many queues fill it.
+/// Goal: a queue gets a turn in each entry, although expiries and earlier tasks of one or many queues fill it.
 #[test]
 fn queues_take_turns_when_many_tasks_are_due() {
-    for queues in [1, 20] {
+    for (queues, other_queues, entries) in [(1, 1, 1), (1, 2, 1), (20, 1, 2), (20, 2, 1)] {
         let shard = &mut adopted();
         shard.machine.limit_due(4);
         let begun = shard.stamps.schedule;
@@ -59,9 +59,11 @@ fn queues_take_turns_when_many_tasks_are_due() {
             let options = TaskMetadata { expires_at: Some(begun + Millis(500)), ..TaskMetadata::default() }.stored();
             shard.apply(&Op::Create(Create { options, ..Create::new("acme", "expiring", b"1") }));
         }
-        let others = [0, 1].map(|clock| create(shard, &format!("other-{clock}"), both(2_000)[clock]));
+        let others = [0, 1].map(|clock| create(shard, &format!("other-{}", clock % other_queues), both(2_000)[clock]));
         shard.advance(Millis(2_000));
-        shard.tick();
+        for _ in 0..entries {
+            shard.tick();
+        }
         assert_eq!(others.map(|id| shard.task(id).map(|task| task.state)), [Some(State::Ready); 2]);
         assert!(shard.machine.next_due().overdue);
     }
