@@ -11,7 +11,7 @@
 //! `members` keeps the members of a group, and `elections` its elections. `runner` joins a replica with its `log` and
 //! its checkpoints, and defines the order of the steps in a turn. `cut` chooses the states for a backup. `reopen` reads
 //! a shard's state at start. [`node`] combines all of them for the server and the simulator. [`forming`] founds a
-//! cluster, [`first_election`] starts its first election, [`leadership`] distributes the leaders, [`triage`] deals
+//! cluster, `first_election` chooses its first leader, [`leadership`] distributes the leaders, [`triage`] deals
 //! with ill members, and [`admission`] admits members. [`whereabouts`] chooses the address of a member. [`recall`]
 //! handles a node that another cluster lists as its member. [`transfer`] sends and receives snapshots in pieces, and
 //! `replies` encodes replies for other nodes. `restores` replaces all data with a backup. `replay` applies entries
@@ -30,7 +30,7 @@ pub mod digests;
 pub mod elections;
 pub mod event;
 mod fetch;
-pub mod first_election;
+mod first_election;
 pub mod forming;
 pub mod leadership;
 mod log;

@@ -17,6 +17,7 @@ use crate::digests::{self, Digests};
 use crate::event::{Client, Event, Now};
 use crate::fetch::{FetchResult, FetchWatch};
 use crate::first_election::FirstElection;
+use crate::forming::Proposal;
 use crate::leadership::{Leadership, Promotion};
 use crate::log::Logged;
 use crate::members::{Member, Members};
@@ -147,8 +148,8 @@ pub struct Node<S: StateMachine, C> {
 }
 
 impl<S: StateMachine, C: Client> Node<S, C> {
-    /// Returns a node that continues from the restored state. `leads_first` is set if the node has proposed its new
-    /// cluster.
+    /// Returns a node that continues from the restored state. `founded` is the cluster that it has just founded, if
+    /// any.
     ///
     /// # Errors
     /// A shard's log lacks entries.
@@ -156,7 +157,7 @@ impl<S: StateMachine, C: Client> Node<S, C> {
         config: NodeConfig,
         now: Now,
         shards: BTreeMap<ShardId, RestoreShard<S>>,
-        leads_first: bool,
+        founded: Option<&Proposal>,
     ) -> Result<Node<S, C>, (ShardId, LostLog)> {
         let tick = config.heartbeat.min(TICK_MAX);
         let restarts = shards.iter().filter_map(|(shard, restored)| restored.restart(*shard)).collect();
@@ -180,17 +181,13 @@ impl<S: StateMachine, C: Client> Node<S, C> {
         runner.effects.writes = restarts;
         let clocks = WallClocks::new(Millis(config.report_interval.0.saturating_mul(REPORTS_MISSED_MAX)));
         runner.replica.agree(now, &clocks);
-        let first_election = match leads_first {
-            true => FirstElection::until(now.mono + config.election_timeout),
-            false => FirstElection::default(),
-        };
         Ok(Node {
             runner,
             leadership: Leadership::new(config.promotion),
             me: config.id,
             tick,
             next_tick: now.mono + tick,
-            first_election,
+            first_election: FirstElection::new(now, config.id, founded, config.election_timeout),
             triage: Triage::new(config.id, config.election_timeout),
             threads: config.runner.threads,
             fetches: (0..config.runner.threads.count()).map(|_| FetchWatch::default()).collect(),
@@ -250,7 +247,7 @@ impl<S: StateMachine, C: Client> Node<S, C> {
         if self.triage.tick(now, condition, &backlog, replica, &mut self.leadership) {
             replica.give_up_proposals(effects);
         }
-        replica.stay_out(self.leadership.is_out(now));
+        replica.stay_out(self.leadership.is_out(now) || self.first_election.defers());
         self.runner.on_event(now, Event::Tick);
         self.lead_first(now, |id| condition.present.contains(&id));
     }
@@ -260,7 +257,7 @@ impl<S: StateMachine, C: Client> Node<S, C> {
         self.triage.disk()
     }
 
-    /// Campaigns for the first time in a new cluster, if this node has proposed the cluster.
+    /// Takes this node's part in the first election of a new cluster.
     pub fn lead_first(&mut self, now: Now, is_up: impl Fn(u64) -> bool) {
         self.first_election.tick(now, self.me, &mut self.runner.replica, is_up);
     }

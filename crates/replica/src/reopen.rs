@@ -13,6 +13,9 @@ use crate::forming::{ClusterId, Proposal};
 use crate::members::Members;
 use crate::replica::RestoreShard;
 
+/// The last index of a founder's shard until that has a leader.
+pub(crate) const FOUNDED: Index = Index(1);
+
 /// Returns the position and the members of a shard's first checkpoint. In a founder, the founders are the voters and
 /// take the place of the first entry, so that later members receive them with a snapshot. In a node that has joined
 /// `cluster` later, the checkpoint is empty.
@@ -20,7 +23,7 @@ pub fn first_checkpoint(founding: Option<&Proposal>, cluster: ClusterId) -> Meta
     match founding.filter(|founding| founding.cluster == cluster) {
         Some(founding) => {
             let founders = Members::of_voters(founding.founders.iter().cloned());
-            Meta { index: Index(1), term: Term(1), configuration: founders.encode() }
+            Meta { index: FOUNDED, term: Term(1), configuration: founders.encode() }
         }
         None => Meta { configuration: Members::default().encode(), ..Meta::default() },
     }

@@ -104,6 +104,8 @@ options! {
     operations: calm 50, drawn 200;
     /// Election timeout.
     election_ms: calm 500, drawn heartbeat_ms * between(rng, 5, 12);
+    /// How long the founder that has proposed the cluster pauses before the first election.
+    late_proposer_ms: calm 0, drawn 0;
     /// Time between checkpoints.
     checkpoint_ms: calm 1_000, drawn log_uniform(rng, 500, 20_000);
     /// Size of the log that starts a checkpoint early.

@@ -159,6 +159,9 @@ impl World {
         directory.accepted = Some(proposal.clone());
         directory.cluster = Some((proposal.cluster, proposal.incarnation));
         self.observed.incarnation = Some(proposal.incarnation);
+        if self.options.late_proposer_ms > 0 && proposal.first == self.nodes[n].name {
+            self.nodes[n].paused_until = self.time + self.options.late_proposer_ms * 1_000;
+        }
         self.open(n, true);
     }
 
@@ -228,15 +231,14 @@ impl World {
             (shards.values().any(|restored| usage(&restored.machine).paged_tasks > 0), "paged-start"),
         ];
         let id = directory.id;
-        let founding = directory.accepted.clone();
+        let founded = directory.accepted.clone().filter(|_| is_new);
         self.reach_if(&marks);
         if let Some(missed) = missed {
             self.violate("I4", missed);
         }
         let config = node_config(id, self.rng.next_u64(), &self.options);
         let now = self.nodes[n].clock.now(self.time);
-        let leads_first = is_new && founding.is_some_and(|founding| founding.first == self.nodes[n].name);
-        let node = replica::Node::new(config, now, shards, leads_first)
+        let node = replica::Node::new(config, now, shards, founded.as_ref())
             .map_err(|(shard, lost)| replica::lost_log("its log".into(), shard, lost))?;
         let mut process = Process {
             node,

@@ -181,9 +181,9 @@ impl<S: StateMachine> Driver<S> {
         state.backups.staging.load(&members).map_err(NodeError::Storage)?;
         state.checkpoints.set_snapshots(snapshots);
         let now = state.clock.now_with_sleep();
-        let leads_first = fresh && founding.is_some_and(|founding| founding.first == identity.node);
+        let founded = founding.as_ref().filter(|_| fresh);
         let threads = state.shard_threads;
-        let node = Node::new(node_config(&config, identity.incarnation.0, threads), now, shards, leads_first)
+        let node = Node::new(node_config(&config, identity.incarnation.0, threads), now, shards, founded)
             .map_err(|(shard, lost)| lost_log(folder, shard, lost))?;
         let failed =
             |cause| NodeError::Storage(StorageError::Failed { doing: "start", file: "a thread".into(), cause });
