@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::ShardId;
 use codeq_cluster::events::{Event, Level};
-use codeq_cluster::http::look_back;
+use codeq_cluster::http::{ElectionView, look_back};
 use codeq_cluster::{Cause, Data, Election, Handle, NodeConfig, Target};
 
 use crate::register::Register;
@@ -222,6 +222,9 @@ async fn a_sole_voter_records_its_elections() {
         let record = records(&handle).pop().expect("there is one");
         assert_eq!((record.cause, record.needed, record.votes.len()), (Cause::Bootstrap, 1, 1));
         assert!(record.ready.is_some(), "{record:?}");
+        if starts == 1 {
+            assert_eq!(ElectionView::of(SHARD, &record).sentence, "first leader of a new shard");
+        }
         handle.stop();
         node.ended().await.expect("it stops");
     }
