@@ -123,6 +123,11 @@ impl Directory {
         ExtentFile::new(self.root.clone(), self.id)
     }
 
+    /// Returns whether no bit of the log has flipped, and no part of it is missing.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.damaged.is_none() && self.extent().missing(&self.disk).is_ok_and(|missing| missing.is_none())
+    }
+
     pub(crate) fn log(&mut self, shard: ShardId) -> &mut WrittenLog {
         self.written.get_mut(&shard).expect("every shard has a log")
     }

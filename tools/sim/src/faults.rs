@@ -71,7 +71,7 @@ impl World {
             let own = self.nodes[n].directory.written.get(&shard).and_then(WrittenLog::last_durable);
             let is_sound = |id: &&u64| {
                 let directory = self.node_of(**id).map(|other| &self.nodes[other].directory);
-                let directory = directory.filter(|directory| directory.damaged.is_none());
+                let directory = directory.filter(|directory| directory.is_intact());
                 let written = directory.and_then(|directory| directory.written.get(&shard));
                 let has_own = |written: &WrittenLog| own.is_none_or(|(index, term)| written.has_durably(index, term));
                 let leaves = members.was_removed(**id) || self.faults.leaving.contains(*id);
@@ -88,8 +88,7 @@ impl World {
     pub(crate) fn may_lose(&self, n: usize) -> bool {
         let is_sound = |id: &&u64| {
             let other = self.node_of(**id).filter(|other| *other != n).map(|other| &self.nodes[other].directory);
-            let is_complete = |other: &Directory| other.extent().missing(&other.disk).is_ok_and(|lack| lack.is_none());
-            other.is_some_and(|other| other.damaged.is_none() && is_complete(other))
+            other.is_some_and(Directory::is_intact)
         };
         let has_majority = |group: &Configuration| {
             let sound = group.voters.iter().filter(is_sound).count();
