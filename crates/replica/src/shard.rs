@@ -33,7 +33,7 @@ use crate::pacing::{self, Pacing};
 use crate::paging::Paging;
 use crate::reads::{Late, Reads};
 use crate::restores::{RestoreStep, Restores};
-use crate::stamp::Stamper;
+use crate::stamp::{Stamper, stamped_at};
 use crate::time::{Agreement, WallClocks};
 use crate::tokens::{Joining, TokenStep};
 use crate::waiters::{WaitTarget, Waiter, Waiters};
@@ -158,8 +158,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     applied: Index,
     applied_term: Term,
     applied_stamps: Stamps,
-    /// When this process received `applied_stamps`. `None` before its first turn.
-    heard: Option<Mono>,
+    /// When a leader stamped `applied_stamps`, or the first turn of this process if that is later. `None` before it.
+    stamped_at: Option<Mono>,
     proposed_stamps: Stamps,
     members: Members,
     /// The last entry proposed here that changes the members, until it is applied.
@@ -230,7 +230,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             applied: applied.0,
             applied_term: applied.1,
             applied_stamps: stamps,
-            heard: None,
+            stamped_at: None,
             proposed_stamps: stamps,
             members,
             changing: None,
@@ -740,7 +740,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if let Some(lost) = self.group.lost() {
             return Err(Halt::Lost(self.id, lost));
         }
-        self.heard.get_or_insert(now.mono);
+        self.stamped_at.get_or_insert(now.mono);
         if self.needs_snapshot && self.restoring.is_some() {
             // The request is repeated until consensus accepts it.
             self.needs_snapshot = !self.group.request_snapshot();
@@ -1002,7 +1002,6 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let position = self.position();
         let machine = self.machine.as_mut().expect(IS_LOADED);
         machine.begin_entry(&header, &mut effects);
-        self.heard = Some(now.mono);
         let mut all = operations(rest);
         let mut again = Vec::new();
         for request in requests {
@@ -1032,8 +1031,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         for operation in all {
             machine.follow(operation.map_err(|_| fault)?, &mut effects).map_err(|_| fault)?;
         }
-        let before = std::mem::replace(&mut self.applied_stamps, machine.stamps());
-        self.digests.on_applied(entry.index, [before.lease, self.applied_stamps.lease], machine.digest());
+        let before = self.applied_stamps;
+        self.digests.on_applied(entry.index, [before.lease, machine.stamps().lease], machine.digest());
+        self.follow_stamps(now);
         let is_current = !self.catch_up.is_behind() && !self.outages.is_in_doubt && self.stepped() == Millis(0);
         if is_current && before.lease < self.applied_stamps.lease {
             self.outages.on_running();
@@ -1056,6 +1056,13 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             }
         }
         Ok(())
+    }
+
+    /// Adopts the clocks of the state, after an entry or a snapshot has advanced it.
+    fn follow_stamps(&mut self, now: Now) {
+        let (last_at, next) = (self.stamped_at.unwrap_or(now.mono), self.loaded().stamps());
+        self.stamped_at = Some(stamped_at(self.applied_stamps, last_at, next, self.agreed(now)));
+        self.applied_stamps = next;
     }
 
     /// Returns the requests whose entry this is. Requests of entries that were replaced in the log fail.
@@ -1128,7 +1135,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let shard = self.id;
         let term = self.status.term;
         let index = self.applied;
-        let mut stamper = Stamper::begin_term(self.applied_stamps, self.heard.unwrap_or(now.mono), now);
+        let mut stamper = Stamper::begin_term(self.applied_stamps, self.stamped_at.unwrap_or(now.mono), now);
         let last = self.applied_stamps.lease;
         let resumed = stamper.stamp(now).lease;
         self.stamper = Some(stamper);
@@ -1487,8 +1494,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             self.fail(requests, Unavailable::Unknown, fx);
         }
         (self.applied, self.applied_term, self.checkpoint) = (snapshot.index, snapshot.term, snapshot.index);
-        self.applied_stamps = self.loaded().stamps();
-        self.heard = Some(now.mono);
+        self.follow_stamps(now);
         fx.transitions.push(Transition::Members { shard: self.id, members: Box::new(self.members.clone()) });
         fx.transitions.push(Transition::Elections { shard: self.id, elections: self.members.elections.clone() });
         // This node does not learn the result of requests that the snapshot covers.
@@ -1519,7 +1525,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         (self.applied, self.applied_term, self.checkpoint) = (index, term, index);
         self.applied_stamps = self.loaded().stamps();
         self.proposed_stamps = self.applied_stamps;
-        self.heard = Some(now.mono);
+        self.stamped_at = Some(now.mono);
         self.outages.on_restored();
         // The clocks continue from their values in the backup.
         if self.stamper.is_some() {

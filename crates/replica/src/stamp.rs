@@ -8,9 +8,21 @@
 use base::{LeaseTime, Millis, Mono, ScheduleTime, Stamps};
 
 use crate::event::Now;
+use crate::time::SKEW_MAX;
 
 /// Interval at which the rate of the schedule clock is computed again.
 const ANCHOR: Millis = Millis(1_000);
+
+/// Returns when a leader has stamped `next`, on this process's clock. It has stamped `last` at `last_at`.
+///
+/// A member can apply an entry long after it was stamped, for example after a pause. If it is then elected, the age of
+/// that entry must count, or all leases and delays would grow by it. Too high an age would end leases early, so both
+/// clocks must show it: the lease clock may have paused between the entries, and the wall time may have jumped.
+pub(crate) fn stamped_at(last: Stamps, last_at: Mono, next: Stamps, now: Now) -> Mono {
+    let age = (now.mono - (last_at + (next.lease - last.lease))).min(now.wall - next.schedule);
+    // A small age may be the drift between two clocks, which must not add up.
+    if age > SKEW_MAX { Mono(now.mono.0 - age.0) } else { now.mono }
+}
 
 /// Both clocks of one shard on its leader.
 #[derive(Clone, Copy, Debug)]
@@ -23,13 +35,13 @@ pub(crate) struct Stamper {
 }
 
 impl Stamper {
-    /// Begins a term. Both clocks continue from the last applied stamps, which this process received at `heard`. Lease
+    /// Begins a term. Both clocks continue from the last applied stamps, which date from `stamped_at`. Lease
     /// time passes since then. No lease time passes while no process is running.
-    pub(crate) fn begin_term(applied: Stamps, heard: Mono, now: Now) -> Stamper {
+    pub(crate) fn begin_term(applied: Stamps, stamped_at: Mono, now: Now) -> Stamper {
         let schedule = applied.schedule.max(now.wall);
-        let lease = applied.lease + (now.mono - heard);
+        let lease = applied.lease + (now.mono - stamped_at);
         let last = Stamps { lease, schedule };
-        let stepped = schedule - (applied.schedule + (now.mono - heard));
+        let stepped = schedule - (applied.schedule + (now.mono - stamped_at));
         Stamper { lease: (lease, now.mono), schedule: (schedule, now.mono), last, stepped }
     }
 
@@ -85,6 +97,15 @@ mod tests {
         let mut stamper = Stamper::begin_term(applied(480, 10_000), Mono(87), now(107, 90_000));
         assert_eq!(stamper.stamp(now(107, 90_000)), applied(500, 90_000));
         assert_eq!(stamper.stamp(now(117, 90_010)), applied(510, 90_010));
+    }
+
+    #[test]
+    fn an_entry_is_old_only_if_both_clocks_say_so() {
+        let at = |next, now| stamped_at(applied(0, 100_000), Mono(0), next, now).0;
+        assert_eq!(at(applied(5_000, 105_000), now(60_000, 160_000)), 5_000, "this member was paused");
+        assert_eq!(at(applied(0, 100_000), now(60_000, 160_000)), 0, "a new leader repeats the last stamps");
+        assert_eq!(at(applied(5_000, 160_000), now(60_000, 160_000)), 60_000, "the other members were stopped");
+        assert_eq!(at(applied(59_900, 159_900), now(60_000, 900_000)), 60_000, "the wall time has jumped");
     }
 
     #[test]

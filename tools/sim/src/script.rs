@@ -11,6 +11,7 @@
 //! expect led 4                   this many shards have a leader now;    expect elections 2: at most, so far
 //! expect outages 60s             the delays of shard 0 have advanced by this time in outages, within 5 s
 //! expect follows a               it leads no shard now;    expect time 2s: the schedule clocks are off by at most this
+//! expect lease-time 2s           the lease clocks differ from the time since the start by at most this
 //! ```
 //!
 //! All other lines have a verb, a node, and the parameters of the verb:
@@ -49,6 +50,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::Stamps;
 use base::machine::StateMachine;
 use replica::leadership::RECORDS;
 
@@ -167,9 +169,10 @@ impl<'a> Script<'a> {
                 led.count() as u64 == number(&[of], 0)?
             }
             "follows" => self.nodes(of)?.into_iter().all(|n| self.world.led(n).is_empty()),
-            "time" => {
+            "time" | "lease-time" => {
                 let (world, off_max) = (&self.world, number(&[of], 0)? / 1_000);
-                let clock = |shard| Some(world.leading(shard)?.machine(shard)?.stamps().schedule.0);
+                let read = |stamps: Stamps| if what == "time" { stamps.schedule.0 } else { EPOCH_MS + stamps.lease.0 };
+                let clock = |shard| Some(read(world.leading(shard)?.machine(shard)?.stamps()));
                 let off = |clock: u64| clock.abs_diff(EPOCH_MS + world.time / 1_000);
                 let offs: Vec<_> = world.shards().map(|shard| clock(shard).map(off)).collect();
                 let are_right = offs.iter().all(|off| off.is_some_and(|off| off <= off_max));
