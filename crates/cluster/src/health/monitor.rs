@@ -17,7 +17,7 @@ use crate::health::contacts::{BrokenLinks, OneWay, log_silent};
 use crate::health::disk::{DiskMonitor, SpaceLimits, check_disk, wait_for_check, who_lacks_room};
 use crate::health::exchange::{announce, report_changes, report_to_all};
 use crate::health::members::{ClusterSample, MemberMonitor, judge_as_leader};
-use crate::health::stalls::Stalls;
+use crate::health::stalls::{Stalls, TIMER_INTERVAL};
 use crate::state::State;
 use crate::status::Stage;
 
@@ -42,10 +42,15 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
     let mut status = state.published.status.subscribe();
     let mut members = MemberMonitor::default();
     let mut stalls = Stalls::default();
+    let mut stall_timer = interval(TIMER_INTERVAL);
     loop {
         let (is_due, planned) = tokio::select! {
             planned = due.tick() => (true, planned),
             planned = look.tick() => (false, planned),
+            planned = stall_timer.tick() => {
+                announce(&state, Alarm::Stalling, stalls.on_timer(planned.elapsed()));
+                continue;
+            }
             // The sender lives in `state`.
             _ = status.changed() => {
                 report_changes(&state);
@@ -59,9 +64,6 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
             report_changes(&state);
         }
         let late = planned.elapsed();
-        if !is_due {
-            announce(&state, Alarm::Stalling, stalls.on_timer(POLL_INTERVAL, late));
-        }
         if late >= PAUSE_MIN {
             if !is_due {
                 let ms = late.as_millis();
