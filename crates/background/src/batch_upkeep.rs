@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use api::ApiResult;
-use base::{Millis, ScheduleTime, ShardId};
-use cluster::Freshness;
+use base::{Millis, Mono, ScheduleTime, ShardId};
+use cluster::{Clock, Freshness};
 use futures_util::future::join_all;
 use observe::metrics::Metrics;
 use queue::batches::record::Found;
@@ -24,6 +24,10 @@ use crate::wakeup::Wakeup;
 
 /// Interval between two reviews of the idle batches of a shard, on its schedule clock.
 const REVIEW_INTERVAL: Millis = Millis(3_600_000);
+
+/// Running time without reviews after a start, and after a longer step of the time than this. An expiry is final, so
+/// producers must be able to continue their batches first, and an operator to correct a wrong date.
+const GRACE_PERIOD: Millis = Millis(3_600_000);
 
 /// Number of tasks of a batch that a review reads at a time.
 const REVIEWED_PER_READ: usize = 1_000;
@@ -75,11 +79,27 @@ impl Duty for BatchWaking {
 pub(super) struct BatchReview {
     shards: Shards,
     reviewed_at: BTreeMap<ShardId, ScheduleTime>,
+    clock: Clock,
+    /// The last readings of the cluster's time and of the monotonic clock.
+    last_seen: (ScheduleTime, Mono),
+    grace_ends: Mono,
 }
 
 impl BatchReview {
-    pub(super) fn new(shards: Shards) -> BatchReview {
-        BatchReview { shards, reviewed_at: BTreeMap::new() }
+    pub(super) fn new(shards: Shards, clock: Clock) -> BatchReview {
+        let last_seen = (shards.now(), clock.monotonic());
+        BatchReview { shards, reviewed_at: BTreeMap::new(), clock, last_seen, grace_ends: last_seen.1 + GRACE_PERIOD }
+    }
+
+    /// Notices a step of the time, and returns whether the [`GRACE_PERIOD`] is over.
+    fn is_time_steady(&mut self) -> bool {
+        // A pause between the readings must not look like a step.
+        let (before, time, after) = (self.clock.monotonic(), self.shards.now(), self.clock.monotonic());
+        let (last_time, last_mono) = std::mem::replace(&mut self.last_seen, (time, before));
+        if time - last_time > after - last_mono + GRACE_PERIOD {
+            self.grace_ends = after + GRACE_PERIOD;
+        }
+        after >= self.grace_ends
     }
 }
 
@@ -88,10 +108,10 @@ impl Duty for BatchReview {
         // Only time makes a review due, so no signal wakes it.
         let wakeup = Wakeup::default();
         loop {
-            for shard in self.shards.led() {
+            for shard in Vec::from_iter(self.shards.led()) {
                 let Some(BatchDuties { now, .. }) = duties(&self.shards, shard).await else { continue };
                 let is_due = self.reviewed_at.get(&shard).is_none_or(|last| *last + REVIEW_INTERVAL <= now);
-                if is_due && review_shard(&self.shards, shard).await {
+                if self.is_time_steady() && is_due && review_shard(&self.shards, shard).await {
                     self.reviewed_at.insert(shard, now);
                 }
             }

@@ -77,7 +77,7 @@ impl Background {
             .with(BatchWaking::new(shards.clone(), signals.batches.clone(), metrics.clone()))
             .with(PressureWatch::new(shards.clone(), metrics.clone()))
             .with(SessionWatch::new(shards.clone(), settings.limits.memory_budget, metrics.clone()))
-            .with(BatchReview::new(shards.clone()));
+            .with(BatchReview::new(shards.clone(), settings.node.clock.clone()));
         let courier = Arc::new(Courier {
             shards: shards.clone(),
             webhooks: webhooks.clone(),

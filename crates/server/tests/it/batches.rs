@@ -287,6 +287,27 @@ async fn a_batch_expires_only_if_nothing_can_continue_it() {
     server.stop().await;
 }
 
+/// Goal: after a long outage, or with a wrong date, producers have time to continue their open batches.
+#[tokio::test]
+async fn no_batch_expires_in_the_first_hour_after_a_start() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let settings = settings_in(directory.path());
+    let clock = settings.node.clock.clone();
+    let server = Running::start(settings.clone()).await;
+    let open = json!({"open": true, "callbacks": {"ended": {"command": "ended", "payload": 1}}});
+    let batch = server.client().post("/batches", open).await.expect(201);
+    server.stop().await;
+
+    clock.advance(Millis(10 * DAY_MS));
+    let server = Running::start(settings).await;
+    let client = server.client();
+    client.create(json!({"command": "other", "payload": 1})).await;
+    assert_eq!(client.post("/tasks/claim", json!({"commands": ["ended"], "waitSeconds": 3})).await.status, 204);
+    clock.advance(Millis(DAY_MS / 24));
+    assert_eq!(work(&client, "ended", &json!({})).await["batchId"], batch["batchId"]);
+    server.stop().await;
+}
+
 /// Goal: each limit gives a definite error that says whether a retry can help, and a worker sees which input is
 /// omitted.
 #[tokio::test]
