@@ -217,6 +217,7 @@ impl QueueMachine {
             },
             Op::Configure(policy) => {
                 store.configure(*policy);
+                observers.batches.key_window = store.batch_key_window();
                 Ok(Outcome::Configured)
             }
             Op::SetStorageQuota { tenant, bytes } => store.set_storage_quota(tenant, *bytes),
@@ -239,11 +240,13 @@ impl QueueMachine {
             }
             Op::AdoptRules => {
                 store.adopt_rules();
+                observers.batches.key_window = store.batch_key_window();
                 Ok(Outcome::Done)
             }
             Op::CountOutage(length) => {
                 let previous = store.clocks();
                 store.count_outage(*length);
+                observers.batches.on_outage(previous.schedule, *length);
                 schedules.begin_entry(previous, &mut store.context());
                 Ok(Outcome::Done)
             }
@@ -332,6 +335,7 @@ impl StateMachine for QueueMachine {
         let mut features = Features::default();
         features.restore(rows, store.ids())?;
         features.held.yield_to(features.bulk.awaited());
+        features.observers.batches.key_window = store.batch_key_window();
         Ok(QueueMachine {
             store,
             features,
@@ -451,7 +455,9 @@ impl StateMachine for QueueMachine {
     }
 
     fn digest(&self) -> Option<u64> {
-        self.store.digest()
+        // A leader that has lost a schedule or a callback proposes nothing for it, so no transition would differ.
+        let (schedules, callbacks) = (self.features.schedules.count(), self.features.observers.callbacks.count());
+        self.store.digest().map(|transitions| transitions ^ (schedules as u64) << 32 ^ callbacks as u64)
     }
 
     fn since(operation: &[u8]) -> (u32, u32) {
@@ -494,11 +500,11 @@ impl StateMachine for QueueMachine {
     }
 
     fn after_outage(&self, length: Millis, operation: &mut Vec<u8>) -> bool {
-        let has_tasks = self.store.tasks().len() > 0;
-        if has_tasks {
+        let matters = self.store.tasks().len() > 0 || self.features.observers.batches.has_closed();
+        if matters {
             codec::encode(&Op::CountOutage(length), operation);
         }
-        has_tasks
+        matters
     }
 
     fn resets_time(operation: &[u8]) -> bool {

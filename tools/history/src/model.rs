@@ -166,10 +166,7 @@ impl<'a> Model<'a> {
                 self.has_adopted = true;
                 Ok(Outcome::Done)
             }
-            Op::CountOutage(length) => {
-                (self.outages, self.schedule) = (self.outages + length.0, self.schedule + length.0);
-                Ok(Outcome::Done)
-            }
+            Op::CountOutage(length) => Ok(self.count_outage(length.0)),
             Op::ResetTime => Ok(self.reset_time()),
             Op::Conserve(begins) => {
                 self.is_conserving = *begins;

@@ -70,6 +70,10 @@ pub(crate) struct Callbacks {
 }
 
 impl Callbacks {
+    pub(crate) fn count(&self) -> usize {
+        self.all.len()
+    }
+
     /// Adds a callback, from a checkpoint or a new one.
     fn insert(&mut self, callback: Callback) {
         let id = callback.id();

@@ -89,6 +89,10 @@ impl Schedules {
         self.usage.values().map(|usage| usage.bytes).sum()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.all.len()
+    }
+
     pub(crate) fn bytes_of(&self, tenant: &str) -> usize {
         self.usage.get(tenant).map_or(0, |usage| usage.bytes)
     }

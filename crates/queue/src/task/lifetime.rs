@@ -55,6 +55,11 @@ impl Lifetime {
 }
 
 impl TaskStore {
+    /// Returns for how long the idempotency key of a batch keeps it. Before the rules of 0.6, keys keep no batch.
+    pub(crate) fn batch_key_window(&self) -> Millis {
+        if self.has_adopted { self.policy.idempotency_window } else { Millis(0) }
+    }
+
     /// Returns the lifetime of a task that ends now.
     fn lifetime(&self, queue: u32, task: &TaskView) -> Lifetime {
         let (table, now) = (table_of(task.state), self.clocks);

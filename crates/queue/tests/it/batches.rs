@@ -5,7 +5,7 @@ use base::{Index, Millis};
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, BatchLimit, BatchLimits, BatchOp, NewPart, Report, When};
 use queue::op::{Create, End};
-use queue::{Answer, Op, Outcome, Query, Rejection, State, codec};
+use queue::{Answer, Op, Outcome, Policy, Query, Rejection, State, codec};
 
 use crate::batch_steps::{
     DAY, add, adopted, callback, called, complete, create, duties, fail, id, pass, redrive, request, rows, send, task,
@@ -175,6 +175,27 @@ fn a_late_repetition_does_not_create_a_closed_batch_again() {
     shard.restart();
     assert_eq!(add(&mut shard, first), Outcome::Rejected(Rejection::RecordChanged));
     assert!(claim(&mut shard, "w").is_none());
+}
+
+/// Goal: a closed batch lasts for the window of its idempotency key, which pauses in an outage. Otherwise a repeated
+/// creation would run all its tasks again.
+#[test]
+fn a_closed_batch_lasts_for_the_idempotency_window() {
+    let hours = |count: u64| Millis(count * 3_600_000);
+    for (window, outage, rest) in [(720, 0, 744), (24, 0, 192), (24, 48, 144), (24, 1_000, 24), (720, 1_000, 720)] {
+        let mut shard = adopted();
+        shard.apply(&Op::AdoptRules);
+        shard.apply(&Op::Configure(Policy { idempotency_window: hours(window), ..Policy::default() }));
+        create(&mut shard, 1, vec![task("", &[])]);
+        complete(&mut shard, "1");
+        shard.apply(&Op::CountOutage(hours(outage)));
+        shard.jump_wall_clock(hours(outage));
+        shard.restart();
+        pass(&mut shard, hours(rest - 1));
+        assert!(view(&shard, 1).is_some(), "window {window} h, outage {outage} h");
+        pass(&mut shard, hours(1));
+        assert_eq!(view(&shard, 1), None, "window {window} h, outage {outage} h");
+    }
 }
 
 /// Goal: an expired batch that is open is cancelled and announces its end. It is deleted when its time is over.

@@ -19,7 +19,9 @@ impl<'a> Model<'a> {
         }
         let limits = self.batch_limits;
         let now = self.schedule;
-        self.batches.retain(|_, batch| !matches!(batch.residence, Residence::Closed { until } if until <= now));
+        let longer = self.window_of_batches().saturating_sub(limits.kept_for.0);
+        let is_over = |until: u64| until.saturating_add(longer) <= now;
+        self.batches.retain(|_, batch| !matches!(batch.residence, Residence::Closed { until } if is_over(until)));
         for batch in self.batches.values_mut().filter(|batch| batch.residence == Residence::Resident) {
             if batch.is_idle() && batch.updated_at + limits.idle_for.0 <= now && is_small(batch, &limits) {
                 batch.residence = Residence::Dormant;

@@ -4,6 +4,7 @@ use queue::Outcome;
 
 use super::Model;
 use super::state::Slice;
+use super::state::batch::Residence;
 
 impl Model<'_> {
     /// Returns the time at which a slice is deleted.
@@ -26,6 +27,25 @@ impl Model<'_> {
                 }
             }
         }
+        Outcome::Done
+    }
+
+    /// Returns the running time for which a closed batch is kept at least.
+    pub(super) fn window_of_batches(&self) -> u64 {
+        if self.has_adopted { self.policy.idempotency_window.0 } else { 0 }
+    }
+
+    /// Advances the delays and the schedule clock. The last window in the life of a closed batch does not advance.
+    pub(super) fn count_outage(&mut self, length: u64) -> Outcome {
+        let window = self.window_of_batches();
+        let longer = window.saturating_sub(self.batch_limits.kept_for.0);
+        for batch in self.batches.values_mut() {
+            if let Residence::Closed { until } = &mut batch.residence {
+                let before_window = (*until + longer).saturating_sub(self.schedule + window);
+                *until += length.saturating_sub(before_window);
+            }
+        }
+        (self.outages, self.schedule) = (self.outages + length, self.schedule + length);
         Outcome::Done
     }
 

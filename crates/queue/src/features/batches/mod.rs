@@ -35,7 +35,7 @@
 //! | ended | succeeded, failed or cancelled. A cancellation seals the batch, and clients see it at once |
 //! | resident | in memory, within the limits of its tenant |
 //! | dormant | in the checkpoint, until an entry carries it back |
-//! | closed | in the checkpoint for `kept_for`, and then deleted. No task can change it or needs its results |
+//! | closed | in the checkpoint for `kept_for`, or the idempotency window. No task can change it or needs its results |
 //! | idle | open or ended, and only a request or a redrive can change it |
 //! | behind | resident, with a change that needs further steps. Such a batch is not idle |
 //!

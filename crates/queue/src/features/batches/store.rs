@@ -50,6 +50,8 @@ pub(crate) struct Batches {
     pub(super) resident: Resident,
     pub(super) archive: Archive,
     pub(crate) limits: BatchLimits,
+    /// The idempotency window. Only the batch itself shows that a creation is a repeat, so it must last this long.
+    pub(crate) key_window: Millis,
     edition: Edition,
     /// Child batches that must learn that their parent has closed. Empty between operations.
     pub(super) released: Vec<BatchId>,
@@ -327,6 +329,20 @@ impl Batches {
         self.archive.has_slices()
     }
 
+    /// Returns for how long closed batches are kept.
+    fn lifetime(&self) -> Millis {
+        self.limits.kept_for.max(self.key_window)
+    }
+
+    /// Lets each closed batch keep the rest of its time, up to the idempotency window, which pauses in an outage.
+    pub(crate) fn on_outage(&mut self, began: ScheduleTime, length: Millis) {
+        let (lifetime, window) = (self.lifetime(), self.key_window);
+        for closes in self.archive.slice_times() {
+            let window_begins = began + (*closes + lifetime - (began + window));
+            *closes = *closes + (began + length - window_begins);
+        }
+    }
+
     /// Keeps the batches that have closed so far for `by` longer.
     pub(crate) fn postpone_deletion(&mut self, by: Millis) {
         self.archive.slice_times().for_each(|closes| *closes = *closes + by);
@@ -388,7 +404,7 @@ impl Feature for Batches {
     /// An entry moves one page, so another one can be due already. A past time would cost a pause after each page.
     fn next_due(&self, now: Stamps) -> NextDue {
         let page = self.next_page_at().map(|time| time.max(now.schedule + Millis(1)));
-        let schedule = page.into_iter().chain(self.archive.next_drop(self.limits.kept_for)).min();
+        let schedule = page.into_iter().chain(self.archive.next_drop(self.lifetime())).min();
         NextDue { schedule, ..NextDue::default() }
     }
 
@@ -398,7 +414,7 @@ impl Feature for Batches {
         if !self.rules().archives {
             return legacy::tidy(&mut self.resident, now);
         }
-        self.archive.drop_slices(now, self.limits.kept_for);
+        self.archive.drop_slices(now, self.lifetime());
         let idle = self.resident.idle().take_while(|(changed, _)| *changed + self.limits.idle_for <= now);
         let small = idle.filter(|(_, row)| self.is_small(self.resident.get(*row)));
         let rows: Vec<u64> = small.map(|(_, row)| row).take(DORMANT_PER_ENTRY).collect();
