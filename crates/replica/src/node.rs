@@ -277,7 +277,8 @@ impl<S: StateMachine, C: Client> Node<S, C> {
             NodeControl::Reported(member, at, vitals, digests) => {
                 let replica = &mut self.runner.replica;
                 let differences = replica.differences().count();
-                self.digests.insert(member, digests);
+                // A damaged member has no vote. Its dispute would hold back the snapshot that rebuilds it.
+                self.digests.insert(member, if vitals.is_damaged { Vec::new() } else { digests });
                 replica.compare(&self.digests);
                 self.has_news |= replica.differences().count() > differences;
                 self.triage.on_report(member, vitals);

@@ -3,6 +3,7 @@
 //! | cause | evidence | schedule clock | delays | deletions |
 //! |---|---|---|---|---|
 //! | all nodes were stopped | this process has not seen the shard run | steps | advance | wait on a single node |
+//! | a backup was restored | the log | steps | advance | wait |
 //! | the machines slept | a clock that includes sleep | steps | advance | happen |
 //! | the clocks were set, or virtual machines were frozen | none | steps, up to a week | do not advance | wait |
 
@@ -29,6 +30,8 @@ const WAIT_AFTER_START: Millis = Millis(3_000);
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Outages {
     has_seen_it_run: bool,
+    /// The state comes from a backup, and the shard has not run since.
+    is_restored: bool,
     slept: Millis,
     /// When this node's wall clock last stepped.
     stepped_at: Option<Mono>,
@@ -46,12 +49,12 @@ impl Outages {
 
     /// Records that the shard's clocks are current.
     pub(crate) fn on_running(&mut self) {
-        (self.has_seen_it_run, self.slept) = (true, Millis(0));
+        (self.has_seen_it_run, self.is_restored, self.slept) = (true, false, Millis(0));
     }
 
     /// Records that the shard continues from a backup, whose age is an outage.
     pub(crate) fn on_restored(&mut self) {
-        self.has_seen_it_run = false;
+        (self.has_seen_it_run, self.is_restored) = (false, true);
     }
 
     /// Updates [`Outages::is_in_doubt`].
@@ -72,9 +75,10 @@ impl Outages {
         if self.has_seen_it_run { step.min(self.slept) } else { step }
     }
 
-    /// Returns whether a step could be a wrong date that deletes much.
-    pub(crate) fn is_suspect(&self, step: Millis) -> bool {
-        step > self.slept + HARMLESS_STEP_MAX
+    /// Returns whether deletions wait after a step. An unconfirmed step could be a wrong date, and an operator who
+    /// restores an old backup needs time to redrive its tasks.
+    pub(crate) fn postpones_deletion(&self, step: Millis, is_confirmed: bool) -> bool {
+        step > self.slept + HARMLESS_STEP_MAX && (!is_confirmed || self.is_restored)
     }
 }
 
@@ -86,8 +90,19 @@ mod tests {
     const MONTH: Millis = Millis(90 * NIGHT.0);
 
     #[test]
+    fn deletions_wait_after_a_restore_also_in_a_cluster() {
+        let mut outages = Outages::default();
+        assert!(!outages.postpones_deletion(MONTH, true));
+        outages.on_restored();
+        assert!(outages.postpones_deletion(MONTH, true));
+        outages.on_running();
+        assert!(!outages.postpones_deletion(MONTH, true));
+    }
+
+    #[test]
     fn only_a_start_and_sleep_explain_a_step() {
-        let judged = |outages: &Outages, lag| (outages.step(lag), outages.outage(lag), outages.is_suspect(lag));
+        let judged =
+            |outages: &Outages, lag| (outages.step(lag), outages.outage(lag), outages.postpones_deletion(lag, false));
         let mut outages = Outages::default();
         assert_eq!(judged(&outages, NIGHT), (NIGHT, NIGHT, true));
         outages.on_running();

@@ -235,6 +235,11 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.values().any(|shard| shard.is_blocked())
     }
 
+    /// Returns whether this node cannot learn the current members of `shard` from its log.
+    pub(crate) fn has_outdated_members(&self, shard: ShardId) -> bool {
+        self.shard(shard).has_outdated_members()
+    }
+
     /// Releases the effects of `after_sync` once all their writes are durable. Returns the messages that can be sent.
     pub fn on_synced(&mut self, after_sync: AfterSync) -> Vec<(ShardId, Message)> {
         for (shard, ticket) in after_sync.tickets {

@@ -380,6 +380,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.paging.is_blocked() || self.is_outvoted()
     }
 
+    /// Returns whether the members have changed in an entry that this replica cannot reach, because it is blocked.
+    pub(crate) fn has_outdated_members(&self) -> bool {
+        self.is_blocked() && self.committed.iter().any(|entry| entry.data.first() == Some(&MEMBERS))
+    }
+
     fn is_outvoted(&self) -> bool {
         matches!(self.comparison, Comparison::Outvoted { .. })
     }
@@ -843,8 +848,14 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     fn work(&mut self, now: Now, fx: &mut Effects<S, C>) -> Result<(), Fault> {
         self.apply_committed(now, fx)?;
         while self.installing.is_none() && self.group.has_work() {
-            let work = self.group.work();
+            let mut work = self.group.work();
             let shard = self.id;
+            if let Comparison::Disputed { .. } = self.comparison {
+                // A copy of this state would be a second vote for it, and could outvote the only intact member.
+                for withheld in work.messages.extract_if(.., |message| message.snapshot().is_some()) {
+                    self.group.on_snapshot_sent(withheld.to(), false);
+                }
+            }
             fx.messages.extend(work.messages.into_iter().map(|message| (shard, message)));
             if let Some(snapshot) = work.snapshot {
                 self.begin_install(snapshot, work.ticket, work.hard_state, work.entries, work.messages_after_sync, fx);
@@ -1313,8 +1324,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let opens = self.must_open && machine.opening(&mut opening);
         let (step, outage) = (self.agreed(now).wall - self.proposed_stamps.schedule, self.outages.outage(stepped));
         // At an election, the clocks of a majority confirm the step.
-        let is_unconfirmed = self.outages.is_suspect(stepped) && (is_alone || !self.must_open);
-        let postpones = is_unconfirmed
+        let is_confirmed = self.must_open && !is_alone;
+        let postpones = self.outages.postpones_deletion(stepped, is_confirmed)
             && machine.before_unconfirmed_step(step, &mut postponing)
             && (is_alone || is_known(&postponing));
         // An older version lets the clock lag after sleep, so even a single node cannot tell how long it was stopped.

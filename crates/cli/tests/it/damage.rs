@@ -111,42 +111,101 @@ fn a_damaged_follower_rebuilds_itself() {
     nodes.into_iter().for_each(stop);
 }
 
-/// Goal: a leader that has lost a row of its backlog is outvoted and rebuilt as soon as an operation needs that row.
-#[test]
-fn a_member_that_differs_from_the_majority_is_rebuilt() {
+/// Selects the row of the task that [`with_backlog`] returns.
+const PAGED_ROW: &str = "key = (SELECT key FROM live ORDER BY key LIMIT 1 OFFSET 999)";
+
+/// Starts three nodes, of which the first leads. Returns them, and a task that it has only on disk.
+fn with_backlog(three: &Three) -> (Vec<Codeq>, String) {
     const COUNT: usize = 3_000;
-    let three = Three::new();
     let flags = [&NO_SCRUB[..], &["--memory-budget", "192MiB", "--election-timeout", "10s"]].concat();
-    let (mut nodes, addr) = (three.start_all_in(&flags, &[]), three.addr(0));
+    let (nodes, addr) = (three.start_all_in(&flags, &[]), three.addr(0));
     // With these labels, few tasks fill the memory for a backlog.
     let labels: Value = (0..16).map(|label| (format!("{label:0100}"), json!("v".repeat(128)))).collect();
     let tasks = json!({"tasks": vec![json!({"command": "mail", "payload": 1, "labels": labels}); 100]}).to_string();
     let create = |_| ask(&addr, &format!("{TASKS}/batch"), Some(&tasks)).json()["results"][99]["task"]["id"].clone();
     let last_ids: Vec<Value> = (0..COUNT / 100).map(create).collect();
-    let victim = last_ids[9].as_str().expect("it was created");
-    lead(&three, 0);
+    let victim = last_ids[9].as_str().expect("it was created").to_owned();
+    lead(three, 0);
     eventually("the backlog is on disk", || {
         run(&["snapshot", "trigger", "--endpoints", &addr], &[]);
         let metrics = ask(&addr, "/metrics", None).body;
         let paged: usize = metrics.lines().find_map(|line| line.strip_prefix("codeq_tasks_paged "))?.parse().ok()?;
         (paged >= 1_000).then_some(())
     });
-    let file = rusqlite::Connection::open(three.data(0).join("shard-0.sqlite")).expect("it opens");
+    (nodes, victim)
+}
+
+/// Changes one row of a node's checkpoint.
+fn change_row(data: &Path, statement: &str) {
+    let file = rusqlite::Connection::open(data.join("shard-0.sqlite")).expect("it opens");
     // A failing disk runs no trigger that would mark the file.
     file.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false).expect("it is known");
-    let delete = "DELETE FROM live WHERE key = (SELECT key FROM live ORDER BY key LIMIT 1 OFFSET 999)";
-    assert_eq!(file.execute(delete, []).expect("it runs"), 1);
-    drop(file);
+    assert_eq!(file.execute(statement, []).expect("it runs"), 1);
+}
+
+/// Goal: a leader that has lost a row of its backlog is outvoted and rebuilt as soon as an operation needs that row.
+#[test]
+fn a_member_that_differs_from_the_majority_is_rebuilt() {
+    let three = Three::new();
+    let ((mut nodes, victim), addr) = (with_backlog(&three), three.addr(0));
+    change_row(&three.data(0), &format!("DELETE FROM live WHERE {PAGED_ROW}"));
     ask(&addr, &format!("{TASKS}/{victim}/cancel"), Some("{}"));
     let said = nodes[0].wait_for("storage.damaged");
     assert!(said.contains("differs from that of the majority"), "{said}");
     nodes[0].wait_for("storage.rebuilt");
     for place in 0..3 {
-        eventually("all agree", || (task(&three.addr(place), victim)["state"] == "CANCELLED").then_some(()));
+        eventually("all agree", || (task(&three.addr(place), &victim)["state"] == "CANCELLED").then_some(()));
         let rebuilds = format!("codeq_rebuilds_total {}", u8::from(place == 0));
         assert!(ask(&three.addr(place), "/metrics", None).body.contains(&rebuilds));
     }
     eventually("the alarm ends", || (!has_alarm(&addr)).then_some(()));
+    nodes.into_iter().for_each(stop);
+}
+
+/// Goal: a lost schedule is noticed, although it causes no transition. Without a majority, a new member gets no copy
+/// of either state, with which that state would outvote the other.
+#[test]
+fn a_new_member_does_not_decide_a_dispute() {
+    let three = Three::new();
+    let mut nodes = three.start_all();
+    succeed(&["schedule", "set", "mail", "nightly", "--every", "24h", "--endpoints", &three.addr(0)]);
+    eventually("the members compare their states", || {
+        run(&["snapshot", "trigger", "--endpoints", &three.addr(0)], &[]);
+        let file = rusqlite::Connection::open(three.data(0).join("shard-0.sqlite")).ok()?;
+        file.query_row("SELECT digest FROM shard, schedules", [], |row| row.get::<_, i64>(0)).ok()
+    });
+    stop(nodes.remove(2));
+    std::fs::remove_dir_all(three.data(2)).expect("it can be removed");
+    stop(nodes.remove(0));
+    change_row(&three.data(0), "DELETE FROM schedules");
+    nodes.insert(0, three.start(0, &[]));
+    nodes.iter_mut().for_each(|node| drop(node.wait_for("replicas-differ")));
+
+    nodes.push(three.start(2, &["--initial-cluster", &three.list()]));
+    eventually("the new member is admitted", || three.members(1).to_string().contains("learner\"").then_some(()));
+    // A snapshot and the vote would take about two seconds.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    for addr in [three.addr(0), three.addr(1)] {
+        assert!(ask(&addr, "/cluster/alarms", None).body.contains("replicas-differ"));
+        assert!(ask(&addr, "/metrics", None).body.contains("codeq_rebuilds_total 0"));
+    }
+}
+
+/// Goal: a member whose shard has stopped at a damaged row is rebuilt, although it cannot apply the replacement of the
+/// voter for which it waits.
+#[test]
+fn a_stopped_shard_is_rebuilt_after_a_change_of_members() {
+    let three = Three::new();
+    let (mut nodes, victim) = with_backlog(&three);
+    lead(&three, 1);
+    stop(nodes.remove(2));
+    std::fs::remove_dir_all(three.data(2)).expect("it can be removed");
+    change_row(&three.data(0), &format!("UPDATE live SET checksum = checksum + 1 WHERE {PAGED_ROW}"));
+    ask(&three.addr(1), &format!("{TASKS}/{victim}/cancel"), Some("{}"));
+    nodes[0].wait_for("storage.damaged");
+    nodes.push(three.start(2, &["--initial-cluster", &three.list(), "--election-timeout", "10s"]));
+    nodes[0].wait_for("storage.rebuilt");
+    eventually("it has the task", || (task(&three.addr(0), &victim)["state"] == "CANCELLED").then_some(()));
     nodes.into_iter().for_each(stop);
 }
 

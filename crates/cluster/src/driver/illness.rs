@@ -86,7 +86,7 @@ impl<S: StateMachine> Driver<S> {
         let text = dispute.filter(|_| lasts).map(|(shard, with)| {
             format!(
                 "the state of shard {shard} differs from that on {}, and no majority agrees with either; start the \
-                 missing voters, or see \"Replicas differ\" in docs/operate/failures.md",
+                 missing voters with their data, or see \"Replicas differ\" in docs/operate/failures.md",
                 self.state.membership.name(with)
             )
         });

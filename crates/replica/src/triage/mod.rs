@@ -200,8 +200,11 @@ impl Triage {
         let mut rebuilding = BTreeSet::new();
         self.rebuilds.retain(&condition.damaged);
         for shard in replica.shards() {
+            let leader = replica.leader(shard);
+            // With outdated members, this node could wait for ever for a voter that was replaced.
             let may_wait = condition.damaged.contains(&shard)
-                && others.can_spare(self.me, replica.leader(shard), &replica.members(shard).configuration);
+                && (others.can_spare(self.me, leader, &replica.members(shard).configuration)
+                    || (others.intact.contains(&leader) && replica.has_outdated_members(shard)));
             let is_wanted = self.rebuilds.is_on(now.mono, shard, may_wait, condition.checkpoint_bytes);
             replica.want_snapshot(shard, is_wanted);
             rebuilding.extend(is_wanted.then_some(shard));
