@@ -11,6 +11,7 @@ use base::machine::StateMachine;
 use replica::{FetchJob, ShardThreads};
 use storage::checkpoint::RowReader;
 
+use crate::checkpoints::readers::next_request;
 use crate::driver::inbox::{Control, Inbox};
 
 /// Both kinds share a queue, so each state machine reads the file from which it was restored.
@@ -62,7 +63,7 @@ fn run<S: StateMachine>(
     requests: &Receiver<Request<S>>,
     inbox: &Inbox<S>,
 ) {
-    for request in requests {
+    while let Some(request) = next_request(requests, readers.values_mut()) {
         match request {
             Request::Fetch(job) => {
                 let reader = readers.get_mut(&job.shard).expect("every shard has a checkpoint");

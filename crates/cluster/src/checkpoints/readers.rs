@@ -2,6 +2,8 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
 
 use base::ShardId;
 use storage::StorageError;
@@ -10,6 +12,20 @@ use storage::checkpoint::{BUSY_MAX, Checkpoint, RowReader};
 
 /// Threads that read checkpoints: for fetches, for single rows, for short scans and for long scans.
 pub(crate) const READERS: usize = 4;
+
+/// Time without a request after which a thread frees the caches of its readers.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+/// Waits for the next request to the thread with these readers. Returns `None` when the thread must end.
+pub(super) fn next_request<'a, T>(
+    requests: &Receiver<T>,
+    readers: impl Iterator<Item = &'a mut Box<dyn RowReader>>,
+) -> Option<T> {
+    requests.recv_timeout(IDLE_AFTER).ok().or_else(|| {
+        readers.for_each(|reader| reader.release_memory());
+        requests.recv().ok()
+    })
+}
 
 /// Readers of one checkpoint, one for each thread.
 ///

@@ -13,7 +13,7 @@ use storage::StorageError;
 use storage::checkpoint::{RowReader, StoredRow};
 use tokio::sync::oneshot;
 
-use crate::checkpoints::readers::{OnFailure, RowsUnavailable, checkpoint_name, retry_while_locked};
+use crate::checkpoints::readers::{OnFailure, RowsUnavailable, checkpoint_name, next_request, retry_while_locked};
 use crate::checkpoints::scans::Scans;
 
 /// A request for a row.
@@ -108,7 +108,7 @@ fn run(
     replaced: &Mutex<Vec<(ShardId, Box<dyn RowReader>)>>,
     fail: &(dyn Fn(StorageError) + Send + Sync),
 ) {
-    while let Ok(next) = request.recv() {
+    while let Some(next) = next_request(request, readers.values_mut()) {
         readers.extend(replaced.lock().drain(..));
         let Some(RowRequest { shard, tables, key, reply }) = next.filter(|next| !next.reply.is_closed()) else {
             continue;

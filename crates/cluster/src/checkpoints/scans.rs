@@ -14,7 +14,7 @@ use storage::checkpoint::RowReader;
 use tokio::sync::{oneshot, watch};
 
 use crate::checkpoints::damage::Damage;
-use crate::checkpoints::readers::{OnFailure, RowsUnavailable, retry_while_locked};
+use crate::checkpoints::readers::{OnFailure, RowsUnavailable, next_request, retry_while_locked};
 
 /// The checkpoints of all shards.
 pub type Readers = BTreeMap<ShardId, Reader>;
@@ -158,7 +158,7 @@ impl Queue {
         let run = move || {
             let named = |(shard, rows)| (shard, Reader::new(shard, rows));
             let mut readers: Readers = readers.into_iter().map(named).collect();
-            while let Ok(mut look) = receiver.recv() {
+            while let Some(mut look) = next_request(&receiver, readers.values_mut().map(|reader| &mut reader.rows)) {
                 readers.extend(replacements.lock().drain(..).map(named));
                 readers.iter_mut().for_each(|(shard, reader)| reader.rows.verify_scans(damage.has(*shard)));
                 let time = TimeLimit { until: Instant::now() + longest, is_last: then.is_none() };

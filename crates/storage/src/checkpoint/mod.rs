@@ -159,6 +159,9 @@ pub trait RowReader: RowView<Error = StorageError> + Send {
     /// Sets whether [`RowView::scan`] verifies each row that it visits. That reads whole rows, so it is off by default.
     fn verify_scans(&mut self, _verifies: bool) {}
 
+    /// Frees the reader's caches, between two reads. Otherwise they keep deleted tables until the next read.
+    fn release_memory(&mut self) {}
+
     /// Returns the row with this key, and its slice. In a sliced table, the search begins with the newest slice.
     ///
     /// # Errors

@@ -28,6 +28,13 @@ pub(super) fn size_for_reader(connection: &Connection) {
     }
 }
 
+/// Frees the statements, the parsed schema and the pages of a connection. SQLite loads them again when it needs them.
+pub(super) fn release(connection: &Connection) {
+    connection.flush_prepared_statement_cache();
+    // After a failure, the connection only keeps its memory.
+    let _ = connection.execute_batch("PRAGMA writable_schema = RESET; PRAGMA shrink_memory");
+}
+
 fn set_size(connection: &Connection, bytes: u64) -> rusqlite::Result<()> {
     // A negative size is in KiB.
     connection.pragma_update(None, "cache_size", -(bytes >> 10).cast_signed())

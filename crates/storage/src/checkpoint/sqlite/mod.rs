@@ -670,6 +670,11 @@ impl SqliteReader {
 }
 
 impl RowReader for SqliteReader {
+    fn release_memory(&mut self) {
+        caches::release(&self.connection);
+        self.version = -1;
+    }
+
     fn begin(&mut self) -> Result<Option<Meta>, StorageError> {
         let path = self.path.clone();
         let failed = error(&path, "read");

@@ -20,7 +20,7 @@ use base::{Millis, Mono};
 use rusqlite::Connection;
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::{SqliteCheckpoint, error, install};
+use crate::checkpoint::sqlite::{SqliteCheckpoint, caches, error, install};
 use crate::checkpoint::{BUSY_MAX, Reclaimed};
 use crate::space::space;
 
@@ -136,6 +136,7 @@ impl SqliteCheckpoint {
     /// Shortens the file to its used pages, in one transaction.
     fn rewrite(&mut self) -> Result<(), StorageError> {
         self.connection.execute_batch("VACUUM").map_err(error(&self.path, "write"))?;
+        caches::release(&self.connection);
         self.usage.on_free_pages(0);
         self.keep_log().map(drop)
     }
