@@ -61,7 +61,8 @@ pub fn used(directory: &Path) -> Result<u64, StorageError> {
     sizes.map_err(|cause| StorageError::failed("read the size of", &directory.display().to_string(), cause))
 }
 
-/// Reserves `bytes` of disk space for [`release`]. An existing reserve grows if it is smaller.
+/// Reserves `bytes` of disk space for [`release`]. An existing reserve grows if it is smaller. It shrinks only if it
+/// is more than twice as large, so that it does not follow each change of the data.
 ///
 /// # Errors
 /// The disk is full or failed.
@@ -69,8 +70,11 @@ pub fn keep(directory: &Path, bytes: u64) -> Result<(), StorageError> {
     let path = directory.join(RESERVE);
     let keep = || -> io::Result<()> {
         let file = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(&path)?;
-        if file.metadata()?.len() < bytes {
+        let kept = file.metadata()?.len();
+        if kept < bytes {
             fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
+        } else if kept / 2 > bytes {
+            file.set_len(bytes)?;
         }
         Ok(())
     };
@@ -102,16 +106,16 @@ mod tests {
         assert_eq!(used(folder.path()).expect("it is known"), 1_100);
     }
 
-    /// Goal: the reserve takes its size on disk, also if it is requested twice, and `release` frees it.
+    /// Goal: the reserve grows at once, shrinks if it is far too large, and `release` frees it.
     #[test]
     fn a_reserve_is_kept_and_released() {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let space = space(folder.path()).expect("it is known");
         assert!(space.free > 0 && space.free <= space.total, "{space:?}");
         let size = || std::fs::metadata(folder.path().join(RESERVE)).map(|found| found.len()).ok();
-        for _ in 0..2 {
-            keep(folder.path(), 1 << 20).expect("there is room");
-            assert_eq!(size(), Some(1 << 20));
+        for (wanted, kept) in [(1, 1), (1, 1), (4, 4), (2, 4), (1, 1)] {
+            keep(folder.path(), wanted << 20).expect("there is room");
+            assert_eq!(size(), Some(kept << 20));
         }
         for _ in 0..2 {
             release(folder.path()).expect("it can be removed");
