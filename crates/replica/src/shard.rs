@@ -270,7 +270,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Follows the clocks of the voters.
     pub(crate) fn agree(&mut self, now: Now, clocks: &WallClocks) {
         let was_settled = self.agreement.is_settled();
-        self.agreement.update(now, self.config.id, &self.members.configuration.voters, clocks);
+        let logged = self.applied_stamps.schedule + (now.mono - self.stamped_at.unwrap_or(now.mono));
+        self.agreement.update(now, self.config.id, &self.members.configuration.voters, clocks, logged);
         let agreed = self.agreed(now);
         self.outages.weigh(now, self.agreement);
         if let Some(stamper) = self.stamper.as_mut().filter(|_| self.agreement.is_settled()) {
@@ -1323,8 +1324,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let upgrades = self.must_open && is_alone && machine.upgrading(&mut upgrading);
         let opens = self.must_open && machine.opening(&mut opening);
         let (step, outage) = (self.agreed(now).wall - self.proposed_stamps.schedule, self.outages.outage(stepped));
-        // At an election, the clocks of a majority confirm the step.
-        let is_confirmed = self.must_open && !is_alone;
+        // At an election, the clocks of a majority confirm the step if they agree.
+        let is_confirmed = self.must_open && !is_alone && self.agreement.is_settled();
         let postpones = self.outages.postpones_deletion(stepped, is_confirmed)
             && machine.before_unconfirmed_step(step, &mut postponing)
             && (is_alone || is_known(&postponing));

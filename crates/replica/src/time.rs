@@ -2,7 +2,8 @@
 //!
 //! Health reports carry each member's wall time. A node keeps it as an offset from its own monotonic clock, which no
 //! setting of a wall clock affects. The agreed time is the latest one that the clocks of a majority have reached: with
-//! three voters, the middle one.
+//! three voters, the middle one. If the first voters to start disagree, a clock that is far behind the log does not
+//! count.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,9 @@ pub const SKEW_MAX: Millis = Millis(1_000);
 
 /// A clock that seems to go back by at most this time may only have sent a report that was delayed.
 const DELAY_MAX: i64 = 5_000;
+
+/// A clock is wrong if it is behind the log by more than this time. The log itself can be a little ahead.
+const BEHIND_LOG_MAX: i64 = 3_600_000;
 
 fn offset(wall: ScheduleTime, mono: Mono) -> i64 {
     (wall.0 as i64).saturating_sub(mono.0 as i64)
@@ -84,14 +88,15 @@ enum Basis {
     Unknown,
     /// The node is the only voter.
     OwnClock(i64),
-    /// The clocks of a majority have reached this offset, but they differ, and the others might confirm a later one.
+    /// The clocks of a majority differ, and the others might confirm a later time. This is the offset of the slowest
+    /// clock that can be right.
     AtLeast(i64),
     Settled(i64),
 }
 
 impl Agreement {
-    /// Follows the clocks of the `voters`. `me`: this node.
-    pub(crate) fn update(&mut self, now: Now, me: u64, voters: &[u64], clocks: &WallClocks) {
+    /// Follows the clocks of the `voters`. `me`: this node. `logged`: the time that the group's log has reached.
+    pub(crate) fn update(&mut self, now: Now, me: u64, voters: &[u64], clocks: &WallClocks, logged: ScheduleTime) {
         let own = offset(now.wall, now.mono);
         if voters == [me] {
             self.0 = Basis::OwnClock(own);
@@ -115,7 +120,10 @@ impl Agreement {
             _ if are_close || has_middle => Basis::Settled(reached),
             // Any of the clocks may have jumped. The monotonic clock continues what was agreed.
             Some(before) => Basis::Settled(before.clamp(known[known.len() - 1], known[0])),
-            None => Basis::AtLeast(reached),
+            None => {
+                let earliest = offset(logged, now.mono) - BEHIND_LOG_MAX;
+                Basis::AtLeast(known[..needed].iter().copied().rfind(|clock| *clock >= earliest).unwrap_or(reached))
+            }
         };
     }
 
@@ -153,13 +161,18 @@ mod tests {
 
     /// Updates the agreement of member 1. `walls` are the clocks of the voters; 0: not heard.
     fn agree(agreement: &mut Agreement, walls: &[u64]) -> Option<(u64, bool)> {
+        agree_after(0, agreement, walls)
+    }
+
+    /// Like [`agree`], with a log that has reached the time `logged`.
+    fn agree_after(logged: u64, agreement: &mut Agreement, walls: &[u64]) -> Option<(u64, bool)> {
         let mut clocks = WallClocks::new(Millis(15_000));
         let voters: Vec<u64> = (1..=walls.len() as u64).collect();
         for (id, wall) in voters.iter().zip(walls).filter(|(_, wall)| **wall > 0) {
             clocks.on_report(*id, Mono(0), ScheduleTime(*wall));
         }
         let now = Now { mono: Mono(0), wall: ScheduleTime(walls[0]), ..Now::default() };
-        agreement.update(now, 1, &voters, &clocks);
+        agreement.update(now, 1, &voters, &clocks, ScheduleTime(logged));
         agreement.time(now).map(|time| (time.0, agreement.is_settled()))
     }
 
@@ -176,6 +189,18 @@ mod tests {
         assert_eq!(fresh(&[TRUE, BEHIND, 0]), Some((BEHIND, false)), "too early, but never too late");
         assert_eq!(fresh(&[TRUE, TRUE - 300, 0]), Some((TRUE, true)), "a report takes time");
         assert_eq!(fresh(&[AHEAD]), Some((AHEAD, true)));
+    }
+
+    /// Goal: after an outage of a day, two voters know the time although one clock is far behind.
+    #[test]
+    fn a_clock_behind_the_log_does_not_count() {
+        let after = |logged, walls: &[u64]| agree_after(logged, &mut Agreement::default(), walls);
+        let yesterday = TRUE - 86_400_000;
+        for walls in [&[TRUE, BEHIND, 0][..], &[BEHIND, TRUE, 0], &[AHEAD, TRUE, 0], &[AHEAD, BEHIND, TRUE, 0, 0]] {
+            assert_eq!(after(yesterday, walls), Some((TRUE, false)), "{walls:?}");
+        }
+        assert_eq!(after(TRUE + 60_000, &[AHEAD, TRUE, 0]), Some((TRUE, false)), "the log is a little ahead");
+        assert_eq!(after(AHEAD, &[TRUE, BEHIND, 0]), Some((BEHIND, false)), "both are behind the log");
     }
 
     #[test]
