@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
+use base::rows::TableId;
 use base::{Millis, Position, ShardId};
 use cluster::view::{BUILD, NodeView};
 use cluster::{Freshness, Readers, Time};
@@ -31,6 +32,12 @@ const SHOW_MAX: Millis = Millis(2_000);
 /// The tasks of a step take at most 1/`STEP_PART` of the memory budget: each thread on their way has a copy.
 const STEP_PART: u64 = 256;
 
+/// Counting the rows of the checkpoint takes at most 1/`COUNT_SHARE` of the time.
+const COUNT_SHARE: u32 = 20;
+
+/// Number of rows that the thread for short lists counts.
+const QUICK_COUNT_MAX: u64 = 100_000;
+
 /// The local state of a running operation.
 struct BulkRun {
     due: Instant,
@@ -51,6 +58,8 @@ pub(super) struct BulkSteps {
     /// Maximum rate of an operation whose request names none, in tasks per second.
     rate_max: u64,
     runs: HashMap<(ShardId, BulkId), BulkRun>,
+    /// Whether the last count of some tables has found all their rows, and until when that result stands.
+    counts: HashMap<(ShardId, Vec<TableId>), (bool, Instant)>,
 }
 
 impl Duty for BulkSteps {
@@ -64,7 +73,7 @@ impl Duty for BulkSteps {
 
 impl BulkSteps {
     pub(super) fn new(shards: Shards, wakeup: Wakeup, rate_max: u64) -> BulkSteps {
-        BulkSteps { shards, wakeup, rate_max, runs: HashMap::new() }
+        BulkSteps { shards, wakeup, rate_max, runs: HashMap::new(), counts: HashMap::new() }
     }
 
     /// Deletes outdated operations of a shard. Members with an older version would keep them, and then disagree with
@@ -148,6 +157,9 @@ impl BulkSteps {
         let (listing, pace) = run.ahead.search(&plan, operation, sharing);
         let share = self.shards.node().memory_budget().map_or(u64::MAX, |budget| budget / STEP_PART);
         let listing = listing.with_bytes_max(share.min(PAGE_BYTES_MAX as u64) as usize);
+        if !self.has_all_rows(shard, listing.tables()).await {
+            return false;
+        }
         let Some((found, places, reached)) = self.find(shard, listing).await else { return false };
         let Some(run) = self.runs.get_mut(&key) else { return false };
         let Some(mut page) = run.ahead.page(operation, found, places, &reached) else { return true };
@@ -168,6 +180,23 @@ impl BulkSteps {
 
     async fn propose(&self, shard: ShardId, proposal: &Proposal<'_, ()>) -> bool {
         matches!(self.shards.submit(shard, proposal).await, Ok((_, Ok(()))))
+    }
+
+    /// Returns whether no row has vanished from these tables. An operation would pass the task of such a row for good,
+    /// although the other members have it. The damage lets one of them take over.
+    async fn has_all_rows(&mut self, shard: ShardId, tables: Vec<TableId>) -> bool {
+        let (begun, key) = (Instant::now(), (shard, tables.clone()));
+        if let Some((has_all, _)) = self.counts.get(&key).filter(|(_, until)| begun < *until) {
+            return *has_all;
+        }
+        let count = move |readers: &mut Readers, time: &Time| {
+            let Some(reader) = readers.get_mut(&shard) else { return Ok(Some(())) };
+            let rows_max = if time.is_last() { u64::MAX } else { QUICK_COUNT_MAX };
+            Ok(reader.rows.verify_row_counts(&tables, rows_max)?.then_some(()))
+        };
+        let has_all = self.shards.node().look(count).await.is_ok();
+        self.counts.insert(key, (has_all, begun + begun.elapsed() * COUNT_SHARE));
+        has_all
     }
 
     /// Performs a search. Returns `None` if the checkpoint cannot be read at the moment.

@@ -457,7 +457,8 @@ impl StateMachine for QueueMachine {
     fn digest(&self) -> Option<u64> {
         // A leader that has lost a schedule or a callback proposes nothing for it, so no transition would differ.
         let (schedules, callbacks) = (self.features.schedules.count(), self.features.observers.callbacks.count());
-        self.store.digest().map(|transitions| transitions ^ (schedules as u64) << 32 ^ callbacks as u64)
+        let values = self.features.values.digest();
+        self.store.digest().map(|transitions| transitions ^ (schedules as u64) << 32 ^ callbacks as u64 ^ values)
     }
 
     fn since(operation: &[u8]) -> (u32, u32) {

@@ -4,6 +4,7 @@
 mod grown;
 mod look;
 mod lookup;
+mod row_counts;
 mod support;
 mod views;
 

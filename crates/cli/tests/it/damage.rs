@@ -162,6 +162,104 @@ fn a_member_that_differs_from_the_majority_is_rebuilt() {
     nodes.into_iter().for_each(stop);
 }
 
+/// Goal: a purge also deletes the task whose row its leader has lost.
+#[test]
+fn a_purge_misses_no_task() {
+    let three = Three::new();
+    let ((mut nodes, victim), addr) = (with_backlog(&three), three.addr(1));
+    change_row(&three.data(0), &format!("DELETE FROM live WHERE {PAGED_ROW}"));
+    ask(&addr, "/v1/codeq/queues/mail/purge", Some(r#"{"confirm":"mail"}"#));
+    let purge = eventually("the purge ends", || {
+        let operations = request(&addr, "/v1/codeq/operations", None, None).ok()?.json();
+        Some(operations["operations"][0].clone()).filter(|operation| operation["state"] == "SUCCEEDED")
+    });
+    assert_eq!(purge["changed"], 3_000, "{purge}");
+    assert_eq!(ask(&addr, &format!("{TASKS}/{victim}"), None).status, 404);
+    nodes[0].wait_for("storage.rebuilt");
+    nodes.into_iter().for_each(stop);
+}
+
+fn put_value(addr: &str) {
+    let stored = ask(addr, "/v1/codeq/values/put", Some(r#"{"key":"result","value":7,"ttlSeconds":3600}"#));
+    assert_eq!(stored.status, 200, "{stored:?}");
+}
+
+fn value(addr: &str) -> Value {
+    ask(addr, "/v1/codeq/values/read", Some(r#"{"keys":["result"]}"#)).json()["values"][0]["value"].clone()
+}
+
+/// Stores a value and a result, and restarts the second of three nodes without the only row of a table. Returns the
+/// nodes and the completed task.
+fn without_row(three: &Three, table: &str, flags: &[&str]) -> (Vec<Codeq>, String) {
+    let (mut nodes, addr) = (three.start_all(), three.addr(1));
+    put_value(&addr);
+    ask(&addr, TASKS, Some(r#"{"command":"mail","payload":1}"#));
+    let claimed = claim(&addr, "mail");
+    assert_eq!(complete(&addr, &claimed).status, 200);
+    let name = eventually("the node has saved both, and compares its state", || {
+        run(&["snapshot", "trigger", "--endpoints", &addr], &[]);
+        let file = rusqlite::Connection::open(three.data(1).join("shard-0.sqlite")).ok()?;
+        let sql =
+            "SELECT name FROM row_counts, shard, tasks WHERE name GLOB ? AND digest NOT NULL AND state = 'COMPLETED'";
+        file.query_row(sql, [table], |row| row.get::<_, String>(0)).ok()
+    });
+    stop(nodes.remove(1));
+    change_row(&three.data(1), &format!("DELETE FROM {name}"));
+    nodes.insert(1, three.start(1, flags));
+    (nodes, claimed["id"].as_str().expect("it has an id").to_owned())
+}
+
+/// Goal: a lost value or result is noticed before any write needs it, and returns.
+#[test]
+fn a_member_that_has_lost_a_value_or_a_result_is_rebuilt() {
+    for table in ["value_heads", "completed_*"] {
+        let three = Three::new();
+        let ((mut nodes, id), addr) = (without_row(&three, table, &[]), three.addr(1));
+        let said = nodes[1].wait_for("storage.damaged");
+        assert!(said.contains("holds 0 rows and should hold 1"), "{said}");
+        nodes[1].wait_for("storage.rebuilt");
+        eventually("it has both", || (value(&addr) == 7 && task(&addr, &id)["state"] == "COMPLETED").then_some(()));
+        nodes.into_iter().for_each(stop);
+    }
+}
+
+/// Goal: the first write of a lost value makes its member differ.
+#[test]
+fn the_digest_covers_values() {
+    let three = Three::new();
+    let (mut nodes, _) = without_row(&three, "value_heads", &NO_SCRUB);
+    ready(&three.addr(1));
+    eventually("a leader stores it", || {
+        let body = r#"{"key":"result","value":8,"ttlSeconds":3600}"#;
+        (request(&three.addr(0), "/v1/codeq/values/put", None, Some(body)).ok()?.status == 200).then_some(())
+    });
+    let said = nodes[1].wait_for("storage.damaged");
+    assert!(said.contains("differs from that of the majority"), "{said}");
+    nodes[1].wait_for("storage.rebuilt");
+    nodes.into_iter().for_each(stop);
+}
+
+/// Goal: no backup copies the loss of a row. A recovery names the loss, and backups then work again.
+#[test]
+fn a_recovery_accepts_vanished_rows() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let (data, backup) = (folder.path().join("data"), shown(&folder.path().join("backup.tar")));
+    let (server, addr) = Codeq::serve(&shown(&data), &[]);
+    put_value(&addr);
+    stop(server);
+    change_row(&data, "DELETE FROM value_contents");
+    let (server, addr) = Codeq::serve(&shown(&data), &NO_SCRUB);
+    let refused = run(&["snapshot", "save", &backup, "--endpoints", &addr], &[]);
+    assert!(refused.status != Some(0) && refused.output.contains("is damaged"), "{refused:?}");
+    stop(server);
+    let recovered = succeed(&["recover", "apply", &shown(&data), "--drop-damaged"]);
+    assert!(recovered.contains("table value_contents holds 0 rows and should hold 1"), "{recovered}");
+    let (server, addr) = Codeq::serve(&shown(&data), &[]);
+    assert_eq!(value(&addr), Value::Null);
+    succeed(&["snapshot", "save", &backup, "--endpoints", &addr]);
+    stop(server);
+}
+
 /// Goal: a lost schedule is noticed, although it causes no transition. Without a majority, a new member gets no copy
 /// of either state, with which that state would outvote the other.
 #[test]
@@ -177,7 +275,9 @@ fn a_new_member_does_not_decide_a_dispute() {
     stop(nodes.remove(2));
     std::fs::remove_dir_all(three.data(2)).expect("it can be removed");
     stop(nodes.remove(0));
+    // As if a fault of the program had deleted it. The node alone cannot notice that.
     change_row(&three.data(0), "DELETE FROM schedules");
+    change_row(&three.data(0), "UPDATE row_counts SET rows = 0 WHERE name = 'schedules'");
     nodes.insert(0, three.start(0, &[]));
     nodes.iter_mut().for_each(|node| drop(node.wait_for("replicas-differ")));
 

@@ -8,7 +8,7 @@ use base::machine::StateMachine;
 use base::rows::{Changes, RowSource, Unreadable};
 use storage::StorageError;
 pub use storage::checkpoint::DroppedRow;
-use storage::checkpoint::{Checkpoint, SqliteCheckpoint, drop_damaged_rows};
+use storage::checkpoint::{Checkpoint, SqliteCheckpoint, drop_damaged_rows, miscounted_tables};
 
 use crate::backup::staging::damaged;
 
@@ -28,10 +28,12 @@ pub struct Mended {
 
 /// Drops the damaged rows of the copy at `path`, and writes the changes of `mend` to it.
 pub(crate) fn salvage<S: StateMachine>(path: &Path, shard: ShardId, mend: Mend) -> Result<Mended, StorageError> {
+    let miscounted = miscounted_tables(path)?;
     let dropped = drop_damaged_rows(path, S::schema())?;
     let mut checkpoint = SqliteCheckpoint::open(path, S::schema())?;
     let meta = checkpoint.meta()?.ok_or_else(|| damaged(path, "it contains no committed checkpoint"))?;
-    let mended = mend(shard, &dropped, &mut *checkpoint.rows()).map_err(|Unreadable(what)| damaged(path, &what))?;
+    let mut mended = mend(shard, &dropped, &mut *checkpoint.rows()).map_err(|Unreadable(what)| damaged(path, &what))?;
+    mended.losses.extend(miscounted.iter().map(|what| format!("rows of shard {shard} have vanished: {what}")));
     checkpoint.write(&mended.changes)?;
     checkpoint.commit(&meta)?;
     checkpoint.close()?;

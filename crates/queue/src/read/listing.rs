@@ -157,6 +157,12 @@ impl Listing {
         Listing { bytes_max, ..self }
     }
 
+    /// Returns the tables in which it searches.
+    pub fn tables(&self) -> Vec<TableId> {
+        let is_searched = |table: &TableId| self.search.filter.states.iter().any(|state| table_of(*state) == *table);
+        [LIVE, COMPLETED, FAILED, DEAD].into_iter().filter(is_searched).collect()
+    }
+
     /// Reads tasks until the page is full, no tasks are left or `has_time` returns false. `places` is then the start of
     /// the next page.
     ///
@@ -452,10 +458,7 @@ impl Listing {
                 sources.push(source(LIVE, 0, Some(("due_schedule", group)), 0));
             }
         } else {
-            for table in [LIVE, COMPLETED, FAILED, DEAD] {
-                if !filter.states.iter().any(|state| table_of(*state) == table) {
-                    continue;
-                }
+            for table in self.tables() {
                 let mut groups_help = true;
                 // Few tasks are leased or have a given key, and other indexes find them.
                 let is_leased = table == LIVE && filter.states.is_disjoint(&[State::Ready, State::Delayed].into());

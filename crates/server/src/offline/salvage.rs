@@ -61,9 +61,8 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
         }
         Ok(())
     })?;
-    if dropped.iter().any(|row| schema().tables[usize::from(row.table)].name.starts_with("value_")) {
-        queue::values::mend(rows, &mut mended.changes)?;
-    }
+    // Rows of values may also have vanished, and those are not in `dropped`.
+    queue::values::mend(rows, &mut mended.changes)?;
     let named = dropped.iter().filter(|row| row.table == LIVE).count() as u64;
     let vanished = recount(rows, &mut mended.changes)?.saturating_sub(named);
     if vanished > 0 {

@@ -36,6 +36,8 @@ async fn without_payload(path: &Path) -> String {
     server.stop().await;
     let connection = Connection::open(path.join("shard-0.sqlite")).expect("it opens");
     assert_eq!(connection.execute("DELETE FROM payloads", []).expect("it is written"), 1);
+    // As in the file of an earlier release. Otherwise the count of the rows would reveal the loss too.
+    connection.execute_batch("DROP TABLE row_counts").expect("it is written");
     id
 }
 
@@ -109,7 +111,7 @@ async fn an_impossible_row_of_an_ended_task_raises_the_alarm() {
     assert!(what.contains("table completed cannot be decoded"), "{what}");
 }
 
-/// Goal: the scrub finds a damaged row without any request, and the alarm ends when the row is gone.
+/// Goal: the scrub finds a damaged row without any request, and the alarm ends when the row is intact again.
 #[tokio::test]
 async fn the_scrub_raises_and_clears_the_alarm() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -123,7 +125,7 @@ async fn the_scrub_raises_and_clears_the_alarm() {
     let client = server.client();
     let is_raised = async || client.get("/cluster/alarms").await.text().contains("data-damaged");
     until("the alarm is raised", is_raised, |is_raised| *is_raised).await;
-    connection.execute("DELETE FROM completed_0", []).expect("it is written");
+    connection.execute("UPDATE completed_0 SET attempts = 1", []).expect("it is written");
     until("the alarm is over", is_raised, |is_raised| !is_raised).await;
     assert_eq!(client.metric("codeq_damage_found_total").await, 1.0);
     server.stop().await;

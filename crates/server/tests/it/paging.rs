@@ -118,7 +118,7 @@ async fn tasks_on_disk_behave_like_the_others() {
 /// salvage gives up that task and a damaged one, and workers get all others in order.
 #[tokio::test]
 async fn a_backlog_with_lost_rows_is_salvaged() {
-    const MISSING: &str = "table live holds 299 tasks and should hold 300";
+    const MISSING: &str = "table live holds 299 rows and should hold 300";
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path();
     let change = |statement: &str, number: u64| {
@@ -156,7 +156,8 @@ async fn a_backlog_with_lost_rows_is_salvaged() {
     let survivor = offline::look_despite_damage(path).expect("it is a data directory");
     let recovery = offline::recover(&[survivor], 0, &[0], ScheduleTime(0)).expect("it recovers");
     let damaged = format!("task {} is lost", mail[280]);
-    assert_eq!(recovery.losses, [damaged.as_str(), "shard 0 has lost 1 of its live tasks, whose ids are unknown"]);
+    let vanished = format!("rows of shard 0 have vanished: {MISSING}");
+    assert_eq!(recovery.losses, [&damaged, "shard 0 has lost 1 of its live tasks, whose ids are unknown", &vanished]);
 
     let server = Running::start(settings_with_budget(path, None)).await;
     let client = server.client();

@@ -21,7 +21,7 @@ pub use memory::MemoryCheckpoint;
 pub use snapshot::{Incoming, Outgoing, Pinned, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged};
 pub use sqlite::{
     CheckpointFile, Counted, DroppedRow, PAGE_CACHE_BYTES_MAX, SqliteCheckpoint, drop_damaged_rows, limit_page_caches,
-    verify_file,
+    miscounted_tables, verify_file,
 };
 
 /// Maximum time to wait for a lock of another program.
@@ -154,6 +154,15 @@ pub trait RowReader: RowView<Error = StorageError> + Send {
     /// The disk failed, the checkpoint is damaged, or the reader does not implement this method.
     fn walk(&mut self, _range: &IndexRange<'_>, _visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
         Err(StorageError::failed("walk an index of", "the checkpoint", std::io::ErrorKind::Unsupported.into()))
+    }
+
+    /// Verifies that no row of these tables has vanished, during a read. Returns false if that would mean counting
+    /// more than `rows_max` rows.
+    ///
+    /// # Errors
+    /// The disk failed, or the checkpoint is damaged.
+    fn verify_row_counts(&mut self, _tables: &[TableId], _rows_max: u64) -> Result<bool, StorageError> {
+        Ok(true)
     }
 
     /// Sets whether [`RowView::scan`] verifies each row that it visits. That reads whole rows, so it is off by default.

@@ -5,6 +5,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use base::machine::{NextDue, WaitKey};
+use base::rng::mix;
 use base::rows::{Changes, Row, RowSource, Unreadable};
 use base::{LeaseTime, Stamps};
 
@@ -46,6 +47,8 @@ pub(crate) struct Values {
     /// The stored bytes by [`Head::owner`].
     usage: BTreeMap<u64, u64>,
     changed_usage: BTreeSet<u64>,
+    /// The sum of `usage`.
+    bytes: u64,
     /// The rows of contents by version: those since the last freeze, and those of the save in progress.
     recent: BTreeMap<u64, Arc<[u8]>>,
     saving: BTreeMap<u64, Arc<[u8]>>,
@@ -153,7 +156,9 @@ impl Values {
     }
 
     fn count(&mut self, head: Head, change: fn(u64, u64) -> u64) {
-        let bytes = change(self.usage.remove(&head.owner).unwrap_or(0), head.bytes.into());
+        let before = self.usage.remove(&head.owner).unwrap_or(0);
+        let bytes = change(before, head.bytes.into());
+        self.bytes = self.bytes - before + bytes;
         self.usage.extend((bytes > 0).then_some((head.owner, bytes)));
         self.changed_usage.insert(head.owner);
     }
@@ -200,8 +205,13 @@ impl Values {
         self.usage.get(&work_of(tenant).0).copied().unwrap_or(0)
     }
 
+    /// Returns a number that differs on a replica that misses a value when it is written, is deleted or expires.
+    pub(crate) fn digest(&self) -> u64 {
+        mix(mix(self.last_version) ^ self.bytes)
+    }
+
     pub(crate) fn footprint(&self) -> Footprint {
-        Footprint { memory: self.heads.resident() * HEAD.memory + self.recent_bytes, disk: self.usage.values().sum() }
+        Footprint { memory: self.heads.resident() * HEAD.memory + self.recent_bytes, disk: self.bytes }
     }
 
     /// Returns whether the changes since the last freeze need more than 1/`part` of their room. They get half as much
@@ -240,7 +250,9 @@ impl Feature for Values {
             Ok(())
         })?;
         rows.for_each(VALUE_USAGE, &mut |_, owner, row| {
-            self.usage.insert(owner as u64, row.reader().number()?);
+            let bytes = row.reader().number()?;
+            self.usage.insert(owner as u64, bytes);
+            self.bytes += bytes;
             Ok(())
         })
     }

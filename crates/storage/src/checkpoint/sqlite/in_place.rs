@@ -189,7 +189,9 @@ impl SqliteCheckpoint {
         let failed = error(&self.path, "write");
         let behavior = rusqlite::TransactionBehavior::Immediate;
         let transaction = rusqlite::Transaction::new_unchecked(&self.connection, behavior).map_err(&failed)?;
+        self.row_counts.on_begin();
         self.delete_orphans()?;
+        self.row_counts.before_commit(&self.connection).map_err(&failed)?;
         transaction.commit().map_err(&failed)?;
         self.keep_log().map(|_| true)
     }

@@ -34,6 +34,7 @@ mod names;
 mod pages;
 mod pin;
 mod reclaim;
+mod row_counts;
 mod salvage;
 mod scan;
 mod scrub;
@@ -75,10 +76,11 @@ use lookup::FileRows;
 use names::{existing, name};
 use pin::Pins;
 use reclaim::Usage;
+use row_counts::{RowCounts, Via};
 pub use salvage::{DroppedRow, drop_damaged_rows};
 pub(super) use snapshot::StagedFile;
 use snapshot::{SqliteSnapshots, Temporary};
-pub use verify::verify_file;
+pub use verify::{miscounted_tables, verify_file};
 use views::make_views;
 
 /// The highest format that this program reads.
@@ -107,6 +109,7 @@ pub struct SqliteCheckpoint {
     schema: Schema,
     /// The existing tables with their slices. The slice is 0 for a table that is not sliced.
     tables: BTreeSet<(TableId, u32)>,
+    row_counts: RowCounts,
     in_transaction: bool,
     /// This transaction has added or dropped a slice.
     views_are_stale: bool,
@@ -215,6 +218,7 @@ impl SqliteCheckpoint {
             file,
             schema,
             tables: BTreeSet::new(),
+            row_counts: RowCounts::default(),
             in_transaction: false,
             views_are_stale: false,
             owned: RefCell::default(),
@@ -233,6 +237,11 @@ impl SqliteCheckpoint {
         make_views(&checkpoint.connection, &schema, &checkpoint.tables).map_err(&failed)?;
         checkpoint.add_indexes().map_err(&failed)?;
         edits::watch(&checkpoint.connection).map_err(&failed)?;
+        // Earlier releases also write files of format 1, and would leave wrong counts.
+        if format_of(&schema) > 1 {
+            let counts = RowCounts::keep(&checkpoint.connection, &schema, &checkpoint.tables);
+            checkpoint.row_counts = counts.map_err(&failed)?;
+        }
         // The file's name must be durable before the write-ahead log frees entries that the checkpoint covers.
         install::sync_folder(&install::folder(path))?;
         Ok(checkpoint)
@@ -275,6 +284,7 @@ impl SqliteCheckpoint {
         if !self.in_transaction {
             self.connection.execute_batch("BEGIN IMMEDIATE").map_err(error(&self.path, "write"))?;
             self.in_transaction = true;
+            self.row_counts.on_begin();
         }
         if self.log_is_found {
             // The transaction excludes all other writers of the log.
@@ -298,6 +308,7 @@ impl SqliteCheckpoint {
         let values =
             params![meta.index.0 as i64, meta.term.0 as i64, meta.configuration, i64::from(meta_checksum(meta))];
         self.connection.execute("INSERT OR REPLACE INTO checkpoint VALUES (0, ?, ?, ?, ?)", values).map_err(&failed)?;
+        self.row_counts.before_commit(&self.connection).map_err(&failed)?;
         self.connection.execute_batch("COMMIT").map_err(&failed)?;
         self.owned.get_mut().clear();
         self.in_transaction = false;
@@ -378,7 +389,9 @@ impl SqliteCheckpoint {
         // Cached statements would lock the table.
         self.connection.flush_prepared_statement_cache();
         self.views_are_stale = true;
-        self.connection.execute_batch(&format!("DROP TABLE {}", name(&self.schema, table, slice)))
+        let name = name(&self.schema, table, slice);
+        self.connection.execute_batch(&format!("DROP TABLE {name}"))?;
+        self.row_counts.on_dropped(&self.connection, &name)
     }
 }
 
@@ -701,6 +714,20 @@ impl RowReader for SqliteReader {
 
     fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
         self.rows().walk(range, visit)
+    }
+
+    fn verify_row_counts(&mut self, tables: &[TableId], rows_max: u64) -> Result<bool, StorageError> {
+        let mut rows: u64 = 0;
+        for (table, slice) in self.tables.iter().filter(|(table, _)| tables.contains(table)) {
+            let table = name(&self.schema, *table, *slice);
+            let expected = row_counts::expected(&self.connection, &table).map_err(error(&self.path, "read"))?;
+            rows = rows.saturating_add_signed(expected.unwrap_or(0));
+            if rows > rows_max {
+                return Ok(false);
+            }
+            verify::verify_count(&self.connection, &self.path, &table, Via::Index)?;
+        }
+        Ok(true)
     }
 
     fn verify_scans(&mut self, verifies: bool) {

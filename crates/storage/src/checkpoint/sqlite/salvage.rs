@@ -6,7 +6,7 @@ use base::rows::{Schema, TableId};
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::verify::{damaged_keys, verify_remaining};
-use crate::checkpoint::sqlite::{check_tables, edits, error, index_name, name};
+use crate::checkpoint::sqlite::{check_tables, edits, error, index_name, name, row_counts};
 use crate::connection::open_for_writing;
 
 /// A row that [`drop_damaged_rows`] has removed.
@@ -19,7 +19,7 @@ pub struct DroppedRow {
 }
 
 /// Removes the damaged rows and all indexes from the closed file at `path`, and returns these rows. The next
-/// [`super::SqliteCheckpoint::open`] builds new indexes.
+/// [`super::SqliteCheckpoint::open`] builds new indexes, and counts the remaining rows.
 ///
 /// # Errors
 /// [`StorageError::Damaged`] if the pages of the file are damaged, not only the values in them; or the disk failed.
@@ -40,6 +40,7 @@ pub fn drop_damaged_rows(path: &Path, schema: Schema) -> Result<Vec<DroppedRow>,
         }
     }
     edits::clear(&connection).map_err(&failed)?;
+    row_counts::forget(&connection).map_err(&failed)?;
     verify_remaining(&connection, path)?;
     Ok(dropped)
 }

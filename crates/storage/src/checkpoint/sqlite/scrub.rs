@@ -2,7 +2,7 @@
 //!
 //! SQLite's own integrity check needs one transaction for the whole file, during which SQLite's log grows. A step of
 //! the scrub has a transaction of its own, and checks what reads depend on: the checksum of each row, and that the key
-//! and every index lead to the row. The last step also counts the live tasks, which is only possible in one version.
+//! and every index lead to the row. The last step of a table also counts its rows, which needs one version of it.
 
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use base::rows::{Index as RowIndex, Schema, TableId};
 use rusqlite::{Connection, OptionalExtension};
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::verify::verify_count;
+use crate::checkpoint::sqlite::row_counts::Via;
+use crate::checkpoint::sqlite::verify::{verify_count, verify_live_tasks};
 use crate::checkpoint::sqlite::{
     Condition, check_tables, encode, error, index_name, name, open_read_only, read_meta, terms, wrong_checksum,
 };
@@ -36,8 +37,9 @@ pub(super) fn step(path: &Path, schema: &Schema, cursor: ScrubCursor) -> Result<
         if let Some(key) = step.verify_rows(table, slice, first)? {
             return Ok(Scrubbed { bytes: step.bytes, next: Some(ScrubCursor { table, slice, key }) });
         }
+        verify_count(&connection, path, &name(schema, table, slice), Via::Table)?;
     }
-    verify_count(&connection, path)?;
+    verify_live_tasks(&connection, path)?;
     Ok(Scrubbed { bytes: step.bytes, next: None })
 }
 

@@ -1,4 +1,4 @@
-//! Verifies a whole checkpoint file: its pages, its indexes, the checksum of every row, and the number of live tasks.
+//! Verifies a whole checkpoint file: its pages, its indexes, the checksum of every row, and the numbers of rows.
 //!
 //! The definition of a table shows where its checksum is. So verification needs no schema, and works for the files of
 //! every release.
@@ -8,7 +8,10 @@ use std::path::Path;
 use rusqlite::{Connection, Error, ErrorCode, OptionalExtension};
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::{Condition, edits, encode, error, open_read_only, read_meta, wrong_checksum};
+use crate::checkpoint::sqlite::row_counts::Via;
+use crate::checkpoint::sqlite::{
+    Condition, edits, encode, error, open_read_only, read_meta, row_counts, wrong_checksum,
+};
 
 /// Verifies the checkpoint file at `path`. The time depends on the file's size.
 ///
@@ -23,7 +26,7 @@ pub fn verify_file(path: &Path) -> Result<(), StorageError> {
 /// Verifies the version of a file that the transaction of `connection` sees. Errors name `path`.
 pub(super) fn verify(connection: &Connection, path: &Path) -> Result<(), StorageError> {
     verify_remaining(connection, path)?;
-    verify_count(connection, path)
+    verify_counts(connection, path)
 }
 
 /// Like [`verify`], but accepts that rows are missing.
@@ -35,13 +38,37 @@ pub(super) fn verify_remaining(connection: &Connection, path: &Path) -> Result<(
 /// Like [`verify`], without the checksums of the rows.
 pub(super) fn verify_structure(connection: &Connection, path: &Path) -> Result<(), StorageError> {
     verify_pages_and_catalog(connection, path).map_err(as_damage)?;
-    verify_count(connection, path)
+    verify_counts(connection, path)
 }
 
-/// Verifies that the table `live` has as many rows as the table `shard` says, if the file has both. No checksum reveals
-/// a deleted row, and a start does not read a backlog. This reads the pages of `live`, but decodes no row.
-/// Also reports [`edits`] that have kept the number.
-pub(super) fn verify_count(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+/// Verifies that no row has vanished. This reads the pages of all tables, but decodes no row.
+fn verify_counts(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    verify_live_tasks(connection, path)?;
+    let differences = row_counts::differences(connection).map_err(error(path, "read")).map_err(as_damage)?;
+    as_result(path, differences.into_iter().next())
+}
+
+/// Like [`verify_counts`], for one table.
+pub(super) fn verify_count(connection: &Connection, path: &Path, table: &str, via: Via) -> Result<(), StorageError> {
+    as_result(path, row_counts::difference(connection, table, via).map_err(error(path, "read"))?)
+}
+
+/// Describes each table of the closed file at `path` that has a wrong number of rows.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn miscounted_tables(path: &Path) -> Result<Vec<String>, StorageError> {
+    row_counts::differences(&open_read_only(path)?).map_err(error(path, "read"))
+}
+
+fn as_result(path: &Path, damage: Option<String>) -> Result<(), StorageError> {
+    damage.map_or(Ok(()), |what| Err(StorageError::damaged(&path.display().to_string(), None, what)))
+}
+
+/// Verifies that the table `live` has as many rows as the table `shard` says, if the file has both. This also works
+/// for images and for the files of earlier releases, which have no [`row_counts`]. Also reports [`edits`] that have
+/// kept the number.
+pub(super) fn verify_live_tasks(connection: &Connection, path: &Path) -> Result<(), StorageError> {
     let failed = |cause: Error| as_damage(error(path, "read")(cause));
     for table in ["live", "shard"] {
         if !connection.table_exists(None, table).map_err(failed)? {
@@ -49,12 +76,11 @@ pub(super) fn verify_count(connection: &Connection, path: &Path) -> Result<(), S
         }
     }
     let number = |sql: &str| connection.query_row(sql, [], |row| row.get::<_, i64>(0)).map_err(failed);
-    let found = number("SELECT count(*) FROM live NOT INDEXED")?;
+    // The caller compares a recorded number with the table, so the rows need no second count.
+    let recorded = row_counts::expected(connection, "live").map_err(failed)?;
+    let found = recorded.map_or_else(|| number("SELECT count(*) FROM live NOT INDEXED"), Ok)?;
     let expected = number("SELECT coalesce((SELECT CAST(live_tasks AS INTEGER) FROM shard), 0)")?;
-    if found != expected {
-        let what = format!("table live holds {found} tasks and should hold {expected}");
-        return Err(StorageError::damaged(&path.display().to_string(), None, what));
-    }
+    as_result(path, row_counts::describe("live", found, expected))?;
     edits::verify(connection, path).map_err(as_damage)
 }
 

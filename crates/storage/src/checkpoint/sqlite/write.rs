@@ -33,6 +33,8 @@ impl SqliteCheckpoint {
         let together = ROWS_PER_STATEMENT.min(PARAMETERS_MAX / width);
         let owner = InPlace::of_owner(&self.schema, table);
         let rows: Vec<_> = rows.collect();
+        let keys = rows.iter().map(|(key, _)| *key).collect();
+        self.row_counts.before_put(&self.connection, &name(&self.schema, table, slice), keys).map_err(&failed)?;
         let (many, rest) = rows.split_at(rows.len() - rows.len() % together);
         for (rows, count) in [(many, together), (rest, 1)].into_iter().filter(|(rows, _)| !rows.is_empty()) {
             let sql = insert(&self.schema, table, slice, count);
@@ -72,26 +74,31 @@ impl SqliteCheckpoint {
         }
         let name = name(&self.schema, table, slice);
         let prepare = |sql: String| self.connection.prepare_cached(&sql).map_err(&failed);
-        let of_owned = InPlace::of_owner(&self.schema, table).map(|(in_place, _)| in_place.delete_owned(&name));
-        let has_owners = of_owned.is_some();
-        let statements = of_owned.into_iter().chain([format!("DELETE FROM {name} WHERE key = ?")]);
-        let mut statements: Vec<_> = statements.map(prepare).collect::<Result<_, _>>()?;
+        let owner = InPlace::of_owner(&self.schema, table).map(|(in_place, _)| in_place);
+        let mut of_owned = owner.map(|in_place| prepare(in_place.delete_owned(&name))).transpose()?;
+        let mut of_key = prepare(format!("DELETE FROM {name} WHERE key = ?"))?;
+        let (mut deleted, mut deleted_owned) = (0, 0);
         let is_source = InPlace::of(&self.schema).is_some_and(|in_place| in_place.source == table);
         let mut keys: Vec<i64> = keys.filter(|key| !(is_source && self.owned.borrow().contains(key))).collect();
         keys.sort_unstable();
         let runs = keys.chunk_by(|key, next| key.checked_add(1) == Some(*next));
         // The journal of a statement is in memory.
         for run in runs.flat_map(|run| run.chunks(ROWS_PER_STATEMENT)) {
-            if run.len() >= RANGE_KEYS_MIN && !has_owners {
+            if run.len() >= RANGE_KEYS_MIN && owner.is_none() {
                 let mut statement = prepare(format!("DELETE FROM {name} WHERE key BETWEEN ? AND ?"))?;
-                statement.execute([run[0], run[run.len() - 1]]).map_err(&failed)?;
+                deleted += statement.execute([run[0], run[run.len() - 1]]).map_err(&failed)?;
                 continue;
             }
             for &key in run {
-                for statement in &mut statements {
-                    statement.execute([key]).map_err(&failed)?;
+                if let Some(statement) = &mut of_owned {
+                    deleted_owned += statement.execute([key]).map_err(&failed)?;
                 }
+                deleted += of_key.execute([key]).map_err(&failed)?;
             }
+        }
+        self.row_counts.on_deleted(&name, deleted);
+        if let Some(in_place) = owner {
+            self.row_counts.on_deleted(self.schema.tables[usize::from(in_place.source)].name, deleted_owned);
         }
         Ok(())
     }
