@@ -14,8 +14,11 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from .attempts import Report
+from .calls import Flow
 from .causes import describe
 from .convert import Mismatch
+from .dependencies import OmittedResults, has_omitted
+from .errors import Error
 from .hooks import Middleware
 from .job import Fail, Job, Release, Retry
 from .options import seconds
@@ -62,6 +65,8 @@ class Execution:
         """Calls the function. `finish` runs a coroutine that it returns, for example through a plain decorator."""
         value = None
         try:
+            if lacking := self._lacking_results():
+                self.function.app._transport.drive(self._fetch_results(lacking))
             if (arguments := self._arguments()) is not None:
                 with self._surrounded():
                     value = self.function.function(**arguments)
@@ -77,6 +82,8 @@ class Execution:
         """Awaits `call`, which is the function or a wrapper of it."""
         value = None
         try:
+            if lacking := self._lacking_results():
+                await self.function.app._transport.adrive(self._fetch_results(lacking))
             if (arguments := self._arguments()) is not None:
                 with self._surrounded():
                     value = await call(**arguments)
@@ -87,10 +94,28 @@ class Execution:
             self._raised(error)
         return [self._outcomes[job] for job in self.jobs]
 
+    def _lacking_results(self) -> list[Job]:
+        return [job for job in self.jobs if job.task.depends_on and has_omitted(job.task)]
+
+    def _fetch_results(self, jobs: Sequence[Job]) -> Flow[None]:
+        """Fetches the omitted results of `jobs`. Fails the attempts for which that fails, and returns interrupted tasks."""
+        for job in jobs:
+            try:
+                yield from OmittedResults(job).fetch()
+            except Error as error:
+                if not job.interruption:
+                    reason = f"cannot fetch the results of the dependencies: {error}"
+                    self._outcomes[job] = failure(job.task, error, Report(job.task, error=reason, retry=True))
+        for job in self.jobs:
+            if job.interruption or self.is_aborted:
+                self._outcomes.setdefault(job, Outcome(None))
+
     def _arguments(self) -> dict[str, Any] | None:
         """Converts the payloads and fails the tasks with invalid ones. Returns `None` if no task is left."""
         converted = []
         for job in self.jobs:
+            if job in self._outcomes:
+                continue
             try:
                 converted.append(self.function.parameters.arguments(job.task.payload))
                 self._valid.append(job)

@@ -28,7 +28,10 @@ class Dependency:
     result: Any = None
     """The result as the server stores it: an object."""
     result_omitted: bool = False
-    """Whether the result was too large to be included. `Job.batch_results` reads it."""
+    """Whether the result is missing. The server omits large results, and a worker fetches them before it calls the function.
+
+    In a function, it is true only beyond 64 MiB of fetched results, and if the result is deleted or the token may not read it.
+    """
     state: str = "COMPLETED"
     """With `if_failed="run"`, also `FAILED`, `DEAD` or `CANCELLED`. Then there is no result."""
     error: str | None = None
