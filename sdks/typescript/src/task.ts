@@ -32,7 +32,10 @@ export interface Dependency {
   state?: "FAILED" | "DEAD" | "CANCELLED";
   /** With `resultOmitted` or `skipped`, reading it throws a `CodeqError` with the code `result_not_found`. */
   result?: unknown;
-  /** Whether the result is too large to be included. `job.batchResults()` yields it. */
+  /**
+   * Whether the result is missing. The server omits large results, and a worker fetches them before it calls the handler.
+   * In a handler, it is set only beyond 64 MiB of fetched results, and if the result is deleted or the token may not read it.
+   */
   resultOmitted?: boolean;
   error?: string;
   /** Whether the batch continues without it. Its state is `CANCELLED`. */

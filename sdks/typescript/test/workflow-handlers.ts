@@ -64,3 +64,16 @@ export async function read(_: unknown, job: Job): Promise<unknown[]> {
     }
   });
 }
+
+/** Returns the length of each dependency's result, or why it has none. */
+export function sizes(_: unknown, { dependsOn }: Pick<Job, "dependsOn">): unknown[] {
+  return dependsOn.map((dependency) => {
+    try {
+      const { result, resultOmitted, state } = dependency;
+      return resultOmitted ?? state ?? (result as { value: string }).value.length;
+    } catch (error) {
+      if (!(error instanceof CodeqError && error.code === "result_not_found")) throw error;
+      return dependency.resultOmitted ? "omitted" : "skipped";
+    }
+  });
+}

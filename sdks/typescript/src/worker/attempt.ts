@@ -8,8 +8,9 @@ import { lineOf, type Lines } from "../logs.js";
 import type { Middleware } from "../middleware.js";
 import { guarded } from "../missing-results.js";
 import { detailsOf, withDetails, withType } from "../stacks.js";
-import { dateOf, type TaskRecord, taskPath, traceOf } from "../task.js";
+import { dateOf, type Dependency, type TaskRecord, taskPath, traceOf } from "../task.js";
 import { TIMER_MAX_MS } from "../time.js";
+import { fetchOmitted } from "./dependencies.js";
 import { ServerLink } from "./link.js";
 import { type Logs, UnsentLog } from "./logs.js";
 import type { Outcome } from "./reports.js";
@@ -48,6 +49,7 @@ export class Attempt {
   readonly #middleware: readonly Middleware[];
   readonly #logs: Logs;
   readonly #leaseMs: number;
+  readonly #dependsOn: Dependency[];
   #log: UnsentLog | undefined;
   /** The time at which the server ends the attempt. */
   #limitAt = Infinity;
@@ -66,6 +68,7 @@ export class Attempt {
     this.#middleware = middleware;
     this.#logs = logs;
     this.#leaseMs = leaseMs;
+    this.#dependsOn = task.dependsOn?.map(guarded) ?? [];
     this.job = Attempt.#jobOf(this);
   }
 
@@ -110,6 +113,7 @@ export class Attempt {
 
   async #handle(handler: (payload: unknown, job: Job) => unknown): Promise<void> {
     try {
+      if (this.#dependsOn.some((each) => each.resultOmitted)) await fetchOmitted(this.#calls, this.job, this.#dependsOn);
       this.end(this.#returned(await handler(this.task.payload, this.job)));
     } catch (error) {
       this.end(this.#thrown(error));
@@ -178,7 +182,7 @@ export class Attempt {
       createdAt: new Date(task.createdAt),
       labels: task.labels ?? {},
       batchId: task.batchId,
-      dependsOn: task.dependsOn?.map(guarded) ?? [],
+      dependsOn: attempt.#dependsOn,
       scheduleId: task.scheduleId,
       scheduledFor: dateOf(task.scheduledFor),
       trace: traceOf(task),
