@@ -8,10 +8,11 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import date
 from pathlib import Path
+from typing import Any
 
 import pytest
 from harness import Run, until
@@ -403,6 +404,35 @@ def test_the_return_hint_decides_what_a_result_means() -> None:
         return Size(3)
 
     assert size.value_of({"value": 3}) == Size(3)
+
+
+@pytest.mark.parametrize(
+    ("hints", "allows_none"),
+    [
+        ({}, True),
+        *(({"return": hint}, hint not in (int, Size, dict)) for hint in (int | None, Size | None, None, Any, int, Size, dict)),
+    ],
+)
+def test_the_return_hint_decides_whether_a_result_may_be_missing(hints: dict[str, Any], allows_none: bool) -> None:
+    def function() -> None: ...
+
+    function.__annotations__ = hints
+    value_of: Callable[[object], object] = Codeq().task("optional")(function).value_of
+    with nullcontext() if allows_none else pytest.raises(MissingResult):
+        assert value_of(None) is None
+
+
+def test_a_failed_dependency_has_the_value_none(app: Codeq, finish: Finish) -> None:
+    @app.task("python.optional")
+    def count() -> int | None:
+        raise Fail("no")
+
+    @app.task("python.optional.reader")
+    def read() -> list[int | None]:
+        return [count.value_of(each.result) for each in current_job().task.depends_on.values()]
+
+    batch = finish(app.batches.create([count.prepare().named("count"), read.prepare().after("count", if_failed="run")]))
+    assert results(app, batch) == ["FAILED", {"value": [None]}]
 
 
 def test_plain_dependencies_are_sent_as_names() -> None:

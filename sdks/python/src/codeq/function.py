@@ -146,11 +146,14 @@ class TaskFunction(Generic[P, R, D]):
     def value_of(self, result: object) -> R:
         """Converts the `result` of a `Dependency` or `BatchResult` to the return type.
 
-        Raises `Mismatch` if it does not fit, and `MissingResult` if there is none.
+        Raises `Mismatch` if it does not fit, and `MissingResult` if there is none and the return hint does not allow `None`.
         """
-        if result is None:
-            raise MissingResult("the task has no result; see its state, skipped and result_omitted")
-        value: R = self.parameters.result(result)
+        try:
+            value: R = self.parameters.result(result)
+        except Mismatch:
+            if result is None:
+                raise MissingResult("the task has no result; see its state, skipped and result_omitted") from None
+            raise
         return value
 
 
