@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import pickle
 from collections import OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -14,7 +16,7 @@ import pytest
 from pydantic import BaseModel, ConfigDict, Field, SecretStr
 from typing_extensions import NotRequired, TypedDict
 
-from codeq import Codeq, Mismatch, Refused, TaskFunction, current_job
+from codeq import Codeq, Mismatch, Refused, TaskFailed, TaskFunction, current_job
 
 
 @dataclass
@@ -123,6 +125,40 @@ def test_prepare_refuses_what_would_not_arrive_and_create_warns(
         assert function.create(value).id != function.create(value).id
     [warning] = caplog.messages
     assert message in warning
+
+
+@pytest.mark.parametrize("method", ["create", "acreate", "call", "acall"])
+@pytest.mark.parametrize(
+    ("hint", "value", "error", "message"),
+    [
+        (int, "7", Mismatch, "payload.value must be an integer"),
+        (Mail | Call, Call("ada"), Mismatch, "is a Call, but would arrive as a Mail"),
+        (list[Login], [Login(password=SecretStr("x"))], TypeError, "would arrive as asterisks"),
+        ("Unknown", 1, TypeError, "must exist at run time"),
+    ],
+)
+def test_a_strict_producer_creates_no_task_that_would_not_arrive(
+    method: str, hint: Any, value: object, error: type[Exception], message: str
+) -> None:
+    app = Codeq(strict=True)
+    send = getattr(echo(app, hint), method)
+    with app.testing() as server, pytest.raises(error, match=message) as raised:
+        asyncio.run(send(value)) if method.startswith("a") else send(value)
+    assert server.tasks() == []
+    assert isinstance(pickle.loads(pickle.dumps(raised.value)), TaskFailed) == (error is Mismatch and "call" in method)
+
+
+def test_a_strict_producer_checks_the_item_of_a_function_that_takes_many() -> None:
+    app = Codeq(strict=True)
+
+    @app.task_many()
+    def addresses(mails: list[Mail]) -> list[str]:
+        return [each.to for each in mails]
+
+    with app.testing():
+        assert addresses.call(Mail("ada")) == "ada"
+        with pytest.raises(Mismatch):
+            addresses.create("ada")  # type: ignore[arg-type]
 
 
 def test_a_secret_is_not_sent(caplog: pytest.LogCaptureFixture) -> None:

@@ -10,7 +10,7 @@ import pytest
 from harness import PASS, Run, problem, until
 from pydantic import BaseModel, Field, RootModel
 
-from codeq import Codeq, Mismatch, NewTask
+from codeq import Codeq, Mismatch, NewTask, TaskFailed
 from codeq.convert import Parameters, dump
 
 
@@ -44,12 +44,12 @@ class Partial(TypedDict, total=False):
     days: int
 
 
-def versions(hint: Any) -> tuple[Parameters, Parameters]:
+def versions(hint: Any, *, is_strict: bool = False) -> tuple[Parameters, Parameters]:
     def first(o: Any) -> None: ...
     def second(o: Any, notify: bool = False) -> None: ...
 
     first.__annotations__["o"] = second.__annotations__["o"] = hint
-    return Parameters(first), Parameters(second)
+    return Parameters(first, is_strict=is_strict), Parameters(second, is_strict=is_strict)
 
 
 def passed(producer: Parameters, worker: Parameters, *arguments: object) -> dict[str, Any]:
@@ -87,8 +87,41 @@ def test_an_ambiguous_payload_has_the_form_of_the_worker(caplog: pytest.LogCaptu
     assert "takes the whole payload" in caplog.text
 
 
-def test_a_record_is_not_replaced_by_its_defaults() -> None:
-    for worker in versions(Options):
+@pytest.mark.parametrize("hint", [Options, Model])
+@pytest.mark.parametrize("payload", [{"requestedBy": "ops"}, {"o": {"requestedBy": "ops"}}, {"o": 90}])
+def test_a_record_without_a_known_member_has_its_defaults(hint: Any, payload: object, caplog: pytest.LogCaptureFixture) -> None:
+    worker, _ = versions(hint)
+    assert worker.arguments({}) == {"o": hint()}
+    assert not caplog.messages
+    assert worker.arguments(payload) == worker.arguments(payload) == {"o": hint()}
+    [warning] = caplog.messages
+    assert "runs with the defaults of its record" in warning
+
+
+def test_defaults_replace_neither_an_invalid_field_nor_a_required_parameter() -> None:
+    old, new = versions(Options)
+    for worker, payload in [(old, {"days": "90"}), (old, {"o": {"days": "90"}}), (new, {"requestedBy": "ops"})]:
+        with pytest.raises(Mismatch):
+            worker.arguments(payload)
+    with pytest.raises(Mismatch):
+        versions(Named)[0].arguments({"o": {"requestedBy": "ops"}})
+
+
+def test_only_a_strict_worker_fails_a_task_without_a_known_member() -> None:
+    def days(o: Options) -> int:
+        return o.days
+
+    lenient, strict = Codeq(), Codeq(strict=True)
+    for app in (lenient, strict):
+        app.task()(days)
+    with lenient.testing(), strict.testing():
+        assert lenient.create("days", {"requestedBy": "ops"}).result() == {"value": 0}
+        with pytest.raises(TaskFailed, match="FAILED: invalid payload: payload has no field of the parameter 'o'"):
+            strict.create("days", {"requestedBy": "ops"}).result()
+
+
+def test_a_strict_worker_does_not_replace_a_record_by_its_defaults() -> None:
+    for worker in versions(Options, is_strict=True):
         assert worker.arguments({"days": 90, "added": 1}) == {"o": Options(days=90)}
         for payload in ({"renamed": {"days": 90}}, {"o": {"days": "90"}}, {"o": 90}):
             with pytest.raises(Mismatch):

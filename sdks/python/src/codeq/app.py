@@ -82,6 +82,7 @@ class Codeq(Tasks):
         retry_for: float = 30,
         ssl_context: ssl.SSLContext | None = None,
         proxy: str | None = None,
+        strict: bool = False,
     ) -> None:
         """Configures the connection. The application connects with the first call.
 
@@ -92,8 +93,12 @@ class Codeq(Tasks):
         `token` is a text or a function that returns one; `token_file` contains one. The function is called once a minute,
         the file is read once a second, and both when the server refuses the token.
         Default: `CODEQ_TOKEN`, or else `CODEQ_TOKEN_FILE`.
+
+        With `strict`, task functions raise instead of logging a warning if arguments would not arrive as they are. Workers
+        then fail a task whose payload has members, but no field of the dataclass or model that receives it.
         """
         super().__init__(self)
+        self._is_strict = strict
         endpoints = endpoints or os.environ.get("CODEQ_ENDPOINTS") or "http://localhost:8080"
         if isinstance(endpoints, str):
             endpoints = [each for each in endpoints.split(",") if each.strip()]

@@ -47,7 +47,7 @@ def _plain(value: Any) -> Any:
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "model_dump"):
         members = value.model_dump(mode="json", by_alias=True)
-        if "**********" in str(members) and _has_secret(value.model_dump()):
+        if _masks_secret(value, members):
             _once.warn("%s has a secret that arrives as asterisks; give its field a serializer", type(value).__qualname__)
         return members
     if isinstance(value, timedelta):
@@ -74,8 +74,20 @@ def _stable(value: Any) -> Any:
     return sorted(value, key=dump_stable) if isinstance(value, (set, frozenset)) else _plain(value)
 
 
+def _unmasked(value: Any) -> Any:
+    if hasattr(value, "model_dump") and _masks_secret(value, value.model_dump(mode="json")):
+        raise TypeError(f"{type(value).__name__} has a secret that would arrive as asterisks; give its field a serializer")
+    return _plain(value)
+
+
 _ENCODER = json.JSONEncoder(default=_plain, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _STABLE_ENCODER = json.JSONEncoder(default=_stable, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_STRICT_ENCODER = json.JSONEncoder(default=_unmasked, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def _masks_secret(model: Any, members: object) -> bool:
+    """Whether `members`, the JSON form of a pydantic model, have asterisks in the place of a secret."""
+    return "**********" in str(members) and _has_secret(model.model_dump())
 
 
 def _has_secret(value: Any) -> bool:
@@ -317,8 +329,9 @@ class Parameters:
     pydantic model, the payload is this value itself.
     """
 
-    def __init__(self, function: Callable[..., Any]) -> None:
-        """Raises `TypeError` if the function has a parameter that a payload cannot describe."""
+    def __init__(self, function: Callable[..., Any], *, is_strict: bool = False) -> None:
+        """Raises `TypeError` if the function has a parameter that a payload cannot describe. `is_strict` is `strict` of `Codeq`."""
+        self.is_strict = is_strict
         self._function = function
         self._signature = inspect.signature(function)
         for name, parameter in self._signature.parameters.items():
@@ -404,9 +417,9 @@ class Parameters:
             # The names do not decide for a mapping, or for a field with the name of a parameter.
             with contextlib.suppress(Mismatch):
                 if self._whole and may_be_wrapped and (record.fields is None or record.fields & payload.keys() == {record.name}):
-                    return self._read_record(record, payload[record.name])
+                    return self._read_record(record, payload[record.name], is_guess=True)
                 if not self._whole and record.name in self._required and record.may_be_bare(payload, self._names):
-                    return self._read_record(record, payload)
+                    return self._read_record(record, payload, is_guess=True)
             raise
         if record.fields is None and may_be_wrapped and (self._whole or not payload.keys() <= arguments.keys()):
             self.warn(
@@ -416,10 +429,16 @@ class Parameters:
             )
         return arguments
 
-    def _read_record(self, record: RecordParameter, members: Any, place: str = "payload") -> dict[str, Any]:
+    def _read_record(
+        self, record: RecordParameter, members: Any, place: str = "payload", *, is_guess: bool = False
+    ) -> dict[str, Any]:
+        """With `is_guess`, the payload has failed in its likely form, and defaults alone do not show that it has this one."""
         value = load(self._hints[record.name], members, place)
         if record.drops_all(members):
-            raise Mismatch(f"{place} has no field of the parameter {record.name!r}, only {_shown(list(members))}")
+            reason = f"{place} has no field of the parameter {record.name!r}, only {_shown(list(members))}"
+            if self.is_strict or is_guess:
+                raise Mismatch(reason)
+            self.warn("%s runs with the defaults of its record, because %s", reason)
         return {record.name: value}
 
     def _read(self, payload: Any) -> dict[str, Any]:
@@ -441,10 +460,13 @@ class Parameters:
         return all(type(value) is hints.get(name) and type(value) in (str, int, bool) for name, value in payload.items())
 
     def check(self, payload: Any) -> None:
-        """Raises `Mismatch` unless a worker would get the arguments from which `payload` was made."""
+        """Raises `Mismatch` unless a worker would get the arguments from which `payload` was made.
+
+        With `is_strict`, raises `TypeError` for a secret that would arrive as asterisks.
+        """
         if self._is_plain(payload):
             return
-        arrived = self._read(json.loads(dump(payload)))
+        arrived = self._read(json.loads(_STRICT_ENCODER.encode(payload).encode() if self.is_strict else dump(payload)))
         check_arrival(payload, arrived.get(self._whole) if self._whole else arrived, "payload", self._hints.values())
 
     @functools.cached_property
@@ -483,9 +505,9 @@ class Parameters:
 class ItemParameters(Parameters):
     """The parameter of a function that takes a list of payloads and returns a list of results, or nothing."""
 
-    def __init__(self, function: Callable[..., Any]) -> None:
+    def __init__(self, function: Callable[..., Any], *, is_strict: bool = False) -> None:
         """Raises `TypeError` unless the function has one parameter."""
-        super().__init__(function)
+        super().__init__(function, is_strict=is_strict)
         if len(self._signature.parameters) != 1:
             raise TypeError(f"{function.__qualname__} must have one parameter: the list of payloads")
 

@@ -7,6 +7,7 @@ import functools
 import inspect
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 
 from .convert import ItemParameters, Mismatch, Parameters
@@ -33,6 +34,14 @@ class Many:
     size: int
     linger: float
     """Time in seconds for which the worker waits for more tasks after the first one."""
+
+
+class _InvalidCall(TaskFailed, Mismatch):
+    """A strict application refuses the arguments of `call`. It is a `TaskFailed`, as the refusal by a worker would be."""
+
+    def __init__(self, queue: str, mismatch: Mismatch) -> None:
+        now = datetime.now(timezone.utc)
+        super().__init__(Task("", queue, "FAILED", None, 0, 0, 0, now, error=f"invalid payload: {mismatch}"))
 
 
 class TaskDecorator:
@@ -94,7 +103,7 @@ class TaskFunction(Generic[P, R, D]):
         self.function = function
         self.is_async = inspect.iscoroutinefunction(function)
         self.many = many
-        self.parameters = ItemParameters(function) if many else Parameters(function)
+        self.parameters = (ItemParameters if many else Parameters)(function, is_strict=app._is_strict)
         self._options = options
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> D:
@@ -122,11 +131,16 @@ class TaskFunction(Generic[P, R, D]):
         try:
             self.parameters.check(payload)
         except (Mismatch, TypeError, NameError) as error:  # The worker may have other hints.
+            if self.parameters.is_strict:
+                raise
             self.parameters.warn("a worker with this version of %s would not get the arguments of a new task: %s", error)
         return NewTask(self.queue, payload, **self._options)
 
     def create(self, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[R]:
-        """Creates a task that calls the function with these arguments. Logs a warning where `prepare` raises `Mismatch`."""
+        """Creates a task that calls the function with these arguments.
+
+        Where `prepare` raises `Mismatch`, it logs a warning, or raises too if the application is `strict`.
+        """
         task = self.app._transport.drive(self.app._create(self._prepare_any(*args, **kwargs)))
         return TaskHandle(self.app, task, self.parameters.result)
 
@@ -136,12 +150,23 @@ class TaskFunction(Generic[P, R, D]):
         return TaskHandle(self.app, task, self.parameters.result)
 
     def call(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Creates a task and waits for its result. Raises `TaskFailed` if there is none, also for invalid arguments."""
-        return self.create(*args, **kwargs).result()
+        """Creates a task and waits for its result. Raises `TaskFailed` if there is none, also for invalid arguments.
+
+        If the application is `strict`, invalid arguments create no task, and the exception is also a `Mismatch`.
+        """
+        try:
+            handle = self.create(*args, **kwargs)
+        except Mismatch as mismatch:
+            raise _InvalidCall(self.queue, mismatch) from mismatch
+        return handle.result()
 
     async def acall(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """The asyncio version of `call`."""
-        return await (await self.acreate(*args, **kwargs)).aresult()
+        try:
+            handle = await self.acreate(*args, **kwargs)
+        except Mismatch as mismatch:
+            raise _InvalidCall(self.queue, mismatch) from mismatch
+        return await handle.aresult()
 
     def value_of(self, result: object) -> R:
         """Converts the `result` of a `Dependency` or `BatchResult` to the return type.
