@@ -77,8 +77,15 @@ async function prepare(lengths: number[], ...tasks: Omit<BatchTask, "payload">[]
 /** Answers a request for results, or leaves it to the server. */
 type Treat = (path: string, response: ServerResponse) => unknown;
 
-/** Starts a worker behind a proxy. `fetches` has the paths of its requests for results. */
-async function work(context: TestContext, token: string, treat?: Treat): Promise<{ codeq: Codeq; worker: Worker; fetches: string[] }> {
+interface Working {
+  codeq: Codeq;
+  worker: Worker;
+  /** The paths of the requests for results. */
+  fetches: string[];
+}
+
+/** Starts a worker behind a proxy. The proxy shares the event loop of the handlers, so large results delay extensions. */
+async function work(context: TestContext, token: string, treat?: Treat, leaseMs = 120_000): Promise<Working> {
   const fetches: string[] = [];
   const proxy = await startFake(({ method, url = "", headers }, response, body) => {
     const isFetch = method === "GET" && url.includes("/result");
@@ -91,7 +98,7 @@ async function work(context: TestContext, token: string, treat?: Treat): Promise
     });
   });
   const codeq = new Codeq({ endpoints: proxy.url, token, retryMs: 0 });
-  const worker = codeq.worker(readers, { ...quiet, leaseMs: 2_000 });
+  const worker = codeq.worker(readers, { ...quiet, leaseMs });
   context.after(() => codeq.close().then(proxy.stop));
   return { codeq, worker, fetches };
 }
@@ -186,13 +193,13 @@ test("results beyond the limit stay omitted", async (context) => {
 
 test("the lease outlasts a slow fetch", async (context) => {
   const [id = ""] = await prepare([LARGE, LARGE], { queue: "plain", maxAttempts: 1 });
-  await work(context, "all", () => sleep(3_000));
+  await work(context, "all", () => sleep(3_000), 2_000);
   assert.deepEqual(await producer.result(id), { value: [LARGE, LARGE] });
 });
 
 test("a task that is cancelled during the fetch does not run", async (context) => {
   const [id = ""] = await prepare([LARGE, LARGE], { queue: "plain" });
-  await work(context, "all", () => producer.cancel(id).then(() => new Promise(() => undefined)));
+  await work(context, "all", () => producer.cancel(id).then(() => new Promise(() => undefined)), 2_000);
   await assert.rejects(producer.result(id), { state: "CANCELLED" });
 });
 
