@@ -55,7 +55,7 @@ const PROCESSOR_SECONDS_MAX: u32 = 600;
 /// Plants each bug in turn and prints after how many seeds the simulator finds it.
 ///
 /// # Errors
-/// A name is unknown, a bug is not found, or a seed fails without a bug.
+/// A name is unknown, a bug does not build or is not found, or a seed fails without a bug.
 pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
     let mut chosen = choose(&args.only)?;
     if let Some(first) = args.sample.map(|number| number % chosen.len()) {
@@ -70,7 +70,10 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
     for patch in &chosen {
         let text = std::fs::read_to_string(patch)?;
         let (_, options) = OPTIONS.into_iter().find(|(words, _)| text.starts_with(words)).expect("the last matches");
-        let built = copy.build(patch)?;
+        let Ok(built) = copy.build(patch).inspect_err(|error| println!("| {} | 0 | {error} |", name(patch))) else {
+            missed.push(name(patch));
+            continue;
+        };
         let found = first_red(&built, args.seeds, options)?;
         let most = needed.entry(options).or_insert(1);
         match &found {
