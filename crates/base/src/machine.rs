@@ -229,9 +229,9 @@ pub trait StateMachine: Sized + Send + 'static {
         Self::newest()
     }
 
-    /// Returns a version that the applied entries require of every member. A leader proposes the operation of
-    /// [`StateMachine::after_outage`] only up to it, and with other members also that of
-    /// [`StateMachine::before_unconfirmed_step`].
+    /// Returns a version that the applied entries require of every member. A leader proposes the operations of
+    /// [`StateMachine::after_outage`] and [`StateMachine::doubting_time`] only up to it, and with other members also
+    /// that of [`StateMachine::before_unconfirmed_step`].
     fn members_since(&self) -> (u32, u32) {
         (0, 0)
     }
@@ -285,6 +285,19 @@ pub trait StateMachine: Sized + Send + 'static {
     /// there is no such operation.
     fn after_outage(&self, length: Millis, operation: &mut Vec<u8>) -> bool {
         let _ = (length, operation);
+        false
+    }
+
+    /// Returns by how much the schedule clock may be behind, as the last operation of
+    /// [`StateMachine::doubting_time`] has said. A step by that time may correct a clock, so it is no outage.
+    fn time_doubt(&self) -> Millis {
+        Millis(0)
+    }
+
+    /// Appends to `operation` the operation that sets [`StateMachine::time_doubt`]. A leader proposes it when it serves
+    /// with the earlier of two clocks, and with 0 when the voters agree. Returns false if there is no such operation.
+    fn doubting_time(&self, by: Millis, operation: &mut Vec<u8>) -> bool {
+        let _ = (by, operation);
         false
     }
 

@@ -250,6 +250,10 @@ impl QueueMachine {
                 schedules.begin_entry(previous, &mut store.context());
                 Ok(Outcome::Done)
             }
+            Op::DoubtTime(by) => {
+                store.doubt_time(*by);
+                Ok(Outcome::Done)
+            }
             Op::ResetTime => {
                 store.reset_time();
                 observers.batches.on_time_reset(store.clocks().schedule);
@@ -506,6 +510,15 @@ impl StateMachine for QueueMachine {
             codec::encode(&Op::CountOutage(length), operation);
         }
         matters
+    }
+
+    fn time_doubt(&self) -> Millis {
+        self.store.time_doubt()
+    }
+
+    fn doubting_time(&self, by: Millis, operation: &mut Vec<u8>) -> bool {
+        codec::encode(&Op::DoubtTime(by), operation);
+        true
     }
 
     fn resets_time(operation: &[u8]) -> bool {

@@ -112,6 +112,7 @@ impl References<'_> {
             | Op::AllowPaging { .. }
             | Op::AdoptRules
             | Op::CountOutage(_)
+            | Op::DoubtTime(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime
             | Op::PutValue(_)

@@ -4,13 +4,14 @@
 //! |---|---|---|---|---|
 //! | all nodes were stopped | this process has not seen the shard run | steps | advance | wait on a single node |
 //! | a backup was restored | the log | steps | advance | wait |
+//! | the shard has served with a slow clock | the log has recorded a doubt | steps | do not advance | wait |
 //! | the machines slept | a clock that includes sleep | steps | advance | happen |
 //! | the clocks were set, or virtual machines were frozen | none | steps, up to a week | do not advance | wait |
 
 use base::{Millis, Mono};
 
 use crate::event::Now;
-use crate::time::{Agreement, SKEW_MAX};
+use crate::time::{Agreement, BEHIND_LOG_MAX, SKEW_MAX};
 
 /// The schedule clock makes up for a shorter lag by its rate.
 const STEP_MIN: Millis = Millis(2 * SKEW_MAX.0);
@@ -25,6 +26,13 @@ const HARMLESS_STEP_MAX: Millis = Millis(3_600_000);
 /// heard first.
 const WAIT_AFTER_STEP: Millis = Millis(1_000);
 const WAIT_AFTER_START: Millis = Millis(3_000);
+
+/// Returns the part of a step that may only correct a slow clock. The log has recorded a `doubt`: another voter's clock
+/// was ahead by that much. A far shorter step shows that the other clock was the wrong one.
+pub(crate) fn correction(step: Millis, doubt: Millis) -> Millis {
+    // The log may already have been ahead of the slow clock, which shortens the step.
+    if doubt > step + BEHIND_LOG_MAX + BEHIND_LOG_MAX { Millis(0) } else { step.min(doubt) }
+}
 
 /// What a replica knows about the time since it last saw its shard run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -97,6 +105,14 @@ mod tests {
         assert!(outages.postpones_deletion(MONTH, true));
         outages.on_running();
         assert!(!outages.postpones_deletion(MONTH, true));
+    }
+
+    #[test]
+    fn a_step_corrects_at_most_the_doubt() {
+        let almost = Millis(MONTH.0 - BEHIND_LOG_MAX.0);
+        let steps = [NIGHT, almost, MONTH + NIGHT];
+        assert_eq!(steps.map(|step| correction(step, MONTH)), [Millis(0), almost, MONTH]);
+        assert_eq!(correction(NIGHT, Millis(0)), Millis(0));
     }
 
     #[test]

@@ -28,7 +28,7 @@ use crate::event::{
 };
 use crate::fetch::FetchResult;
 use crate::members::{Members, decode_note};
-use crate::outages::Outages;
+use crate::outages::{Outages, correction};
 use crate::pacing::{self, Pacing};
 use crate::paging::Paging;
 use crate::reads::{Late, Reads};
@@ -153,6 +153,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     stamper: Option<Stamper>,
     /// The machine's opening operation is not proposed yet, in this term or since a restore.
     must_open: bool,
+    /// While this node leads: [`StateMachine::time_doubt`] after its proposals.
+    time_doubt: Millis,
     status: Status,
     hard_state: HardState,
     applied: Index,
@@ -225,6 +227,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             pacing: Pacing::default(),
             stamper: None,
             must_open: false,
+            time_doubt: Millis(0),
             status,
             hard_state,
             applied: applied.0,
@@ -1314,24 +1317,29 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Proposes the machine's operations for a new term and for a step of the clock, before all others. Their entry
     /// repeats the last stamps, because an entry first applies what is due, and they change what that is.
     fn open(&mut self, now: Now, seeds: &mut impl FnMut() -> [u8; 16], fx: &mut Effects<S, C>) -> Result<(), Refused> {
-        let stepped = self.stepped();
-        if !self.may_stamp() || (!self.must_open && stepped == Millis(0)) {
+        let (stepped, doubt) = (self.stepped(), self.agreement.doubt());
+        let ends_doubt = self.time_doubt > Millis(0) && self.agreement.is_settled();
+        if !self.may_stamp() || (!self.must_open && stepped == Millis(0) && !ends_doubt) {
             return Ok(());
         }
+        let doubted = if self.must_open { self.loaded().time_doubt() } else { self.time_doubt };
         let (machine, is_alone) = (self.loaded(), self.members.configuration.members().len() == 1);
         let is_known = |operation: &[u8]| S::since(operation) <= machine.members_since();
-        let [mut upgrading, mut opening, mut postponing, mut counting] = Default::default();
+        let [mut upgrading, mut opening, mut doubting, mut postponing, mut counting] = Default::default();
         let upgrades = self.must_open && is_alone && machine.upgrading(&mut upgrading);
         let opens = self.must_open && machine.opening(&mut opening);
-        let (step, outage) = (self.agreed(now).wall - self.proposed_stamps.schedule, self.outages.outage(stepped));
+        let doubts = doubt != doubted && machine.doubting_time(doubt, &mut doubting) && is_known(&doubting);
+        let (step, corrected) = (self.agreed(now).wall - self.proposed_stamps.schedule, correction(stepped, doubted));
+        let outage = self.outages.outage(Millis(stepped.0 - corrected.0));
         // At an election, the clocks of a majority confirm the step if they agree.
-        let is_confirmed = self.must_open && !is_alone && self.agreement.is_settled();
+        let is_confirmed = self.must_open && !is_alone && self.agreement.is_settled() && corrected == Millis(0);
         let postpones = self.outages.postpones_deletion(stepped, is_confirmed)
             && machine.before_unconfirmed_step(step, &mut postponing)
             && (is_alone || is_known(&postponing));
         // An older version lets the clock lag after sleep, so even a single node cannot tell how long it was stopped.
         let counts = outage > Millis(0) && machine.after_outage(outage, &mut counting) && is_known(&counting);
-        let operations = [(upgrades, upgrading), (opens, opening), (postpones, postponing), (counts, counting)];
+        let operations =
+            [(upgrades, upgrading), (opens, opening), (doubts, doubting), (postpones, postponing), (counts, counting)];
         let proposes = operations.iter().any(|(is_due, _)| *is_due);
         if proposes {
             let (term, index) = (self.status.term, self.group.status().last.next());
@@ -1348,7 +1356,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                 Pending { client: None, count: 0, retry: None, refused: Refusals::default() },
             );
         }
-        self.must_open = false;
+        (self.must_open, self.time_doubt) = (false, doubt);
         self.stamper.iter_mut().for_each(|stamper| stamper.stepped = Millis(0));
         self.outages.on_running();
         Ok(())

@@ -18,7 +18,7 @@ pub const SKEW_MAX: Millis = Millis(1_000);
 const DELAY_MAX: i64 = 5_000;
 
 /// A clock is wrong if it is behind the log by more than this time. The log itself can be a little ahead.
-const BEHIND_LOG_MAX: i64 = 3_600_000;
+pub(crate) const BEHIND_LOG_MAX: Millis = Millis(3_600_000);
 
 fn offset(wall: ScheduleTime, mono: Mono) -> i64 {
     (wall.0 as i64).saturating_sub(mono.0 as i64)
@@ -88,9 +88,9 @@ enum Basis {
     Unknown,
     /// The node is the only voter.
     OwnClock(i64),
-    /// The clocks of a majority differ, and the others might confirm a later time. This is the offset of the slowest
-    /// clock that can be right.
-    AtLeast(i64),
+    /// The clocks of a majority differ, and the others might confirm a later time. It has the offset of the slowest
+    /// clock that can be right, and the distance to the fastest.
+    AtLeast(i64, Millis),
     Settled(i64),
 }
 
@@ -108,7 +108,7 @@ impl Agreement {
         let needed = voters.len() / 2 + 1;
         let before = match self.0 {
             Basis::OwnClock(offset) | Basis::Settled(offset) => Some(offset),
-            Basis::Unknown | Basis::AtLeast(_) => None,
+            Basis::Unknown | Basis::AtLeast(..) => None,
         };
         let Some(&reached) = known.get(needed - 1) else {
             self.0 = before.map_or(self.0, Basis::Settled);
@@ -121,8 +121,9 @@ impl Agreement {
             // Any of the clocks may have jumped. The monotonic clock continues what was agreed.
             Some(before) => Basis::Settled(before.clamp(known[known.len() - 1], known[0])),
             None => {
-                let earliest = offset(logged, now.mono) - BEHIND_LOG_MAX;
-                Basis::AtLeast(known[..needed].iter().copied().rfind(|clock| *clock >= earliest).unwrap_or(reached))
+                let earliest = offset(logged, now.mono) - BEHIND_LOG_MAX.0 as i64;
+                let slowest = known[..needed].iter().copied().rfind(|clock| *clock >= earliest).unwrap_or(reached);
+                Basis::AtLeast(slowest, Millis(known[0].abs_diff(slowest)))
             }
         };
     }
@@ -132,7 +133,7 @@ impl Agreement {
         match self.0 {
             Basis::Unknown => None,
             Basis::OwnClock(_) => Some(now.wall),
-            Basis::AtLeast(offset) | Basis::Settled(offset) => {
+            Basis::AtLeast(offset, _) | Basis::Settled(offset) => {
                 let agreed = now.mono.0.saturating_add_signed(offset);
                 Some(if agreed.abs_diff(now.wall.0) <= SKEW_MAX.0 { now.wall } else { ScheduleTime(agreed) })
             }
@@ -143,6 +144,11 @@ impl Agreement {
     /// while there is no agreement. Both times come from one reading, because the clock can step between two.
     pub fn clock_ahead(self, now: Now) -> i64 {
         self.time(now).map_or(0, |agreed| now.wall.0 as i64 - agreed.0 as i64)
+    }
+
+    /// Returns by how much the time may be behind, because a voter has a later one and no majority contradicts it.
+    pub(crate) fn doubt(self) -> Millis {
+        if let Basis::AtLeast(_, doubt) = self.0 { doubt } else { Millis(0) }
     }
 
     /// Returns whether the clocks that this node has not heard could not change the time much.

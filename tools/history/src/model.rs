@@ -167,6 +167,8 @@ impl<'a> Model<'a> {
                 Ok(Outcome::Done)
             }
             Op::CountOutage(length) => Ok(self.count_outage(length.0)),
+            // Only leaders read it.
+            Op::DoubtTime(_) => Ok(Outcome::Done),
             Op::ResetTime => Ok(self.reset_time()),
             Op::Conserve(begins) => {
                 self.is_conserving = *begins;

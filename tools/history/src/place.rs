@@ -231,6 +231,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
         Op::Configure(_)
             | Op::AdoptRules
             | Op::CountOutage(_)
+            | Op::DoubtTime(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime
             | Op::Conserve(_)

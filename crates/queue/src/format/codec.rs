@@ -76,6 +76,7 @@ const DELETE_VALUES: u8 = 71;
 const PUBLISH: u8 = 72;
 const ADOPT_RULES: u8 = 80;
 const COUNT_OUTAGE: u8 = 81;
+const DOUBT_TIME: u8 = 82;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -255,6 +256,10 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(COUNT_OUTAGE);
             bytes.put_varint(length.0);
         }
+        Op::DoubtTime(by) => {
+            bytes.put_u8(DOUBT_TIME);
+            bytes.put_varint(by.0);
+        }
         Op::PostponeDeletion(by) => {
             bytes.put_u8(POSTPONE_DELETION);
             bytes.put_varint(by.0);
@@ -403,6 +408,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         CONFIGURE => Op::Configure(Policy::decode(r)?),
         ADOPT_RULES => Op::AdoptRules,
         COUNT_OUTAGE => Op::CountOutage(Millis(r.varint()?)),
+        DOUBT_TIME => Op::DoubtTime(Millis(r.varint()?)),
         POSTPONE_DELETION => Op::PostponeDeletion(Millis(r.varint()?)),
         ALLOW_PAGING => Op::AllowPaging { head: r.narrow()? },
         SPREAD_IF_NEW => Op::SpreadIfNew { tenant: r.text()?, command: r.text()?, shards: r.narrow()? },
@@ -456,7 +462,7 @@ pub fn tenant(bytes: &[u8]) -> Option<&str> {
     let mut reader = Reader::new(bytes);
     let r = &mut reader;
     match r.u8().ok()? {
-        ADOPT_RULES | ALLOW_PAGING | CONFIGURE | CONSERVE | COUNT_OUTAGE | FORGET_SESSIONS | OUTBOX
+        ADOPT_RULES | ALLOW_PAGING | CONFIGURE | CONSERVE | COUNT_OUTAGE | DOUBT_TIME | FORGET_SESSIONS | OUTBOX
         | POSTPONE_DELETION | RESET_TIME => return None,
         CALLBACK => {
             let CallbackOp::Resend(resend) = CallbackOp::decode(r).ok()? else { return None };

@@ -44,6 +44,8 @@ pub(crate) struct ShardRow {
     pub(crate) outages: Millis,
     /// The digest of the transitions since [`crate::Op::AdoptRules`]. `None` before it.
     pub(crate) digest: Option<u64>,
+    /// See [`crate::Op::DoubtTime`].
+    pub(crate) time_doubt: Millis,
 }
 
 impl ShardRow {
@@ -72,6 +74,7 @@ impl ShardRow {
             row.added_number(Some(self.last_message).filter(|number| *number > 0));
             row.added_number(Some(self.outages.0).filter(|outages| *outages > 0));
             row.added_number(self.digest);
+            row.added_number(Some(self.time_doubt.0).filter(|doubt| *doubt > 0));
         });
     }
 
@@ -106,6 +109,7 @@ impl ShardRow {
             last_message: r.added_number()?.unwrap_or(0),
             outages: Millis(r.added_number()?.unwrap_or(0)),
             digest: r.added_number()?,
+            time_doubt: Millis(r.added_number()?.unwrap_or(0)),
         })
     }
 }

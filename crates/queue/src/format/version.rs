@@ -86,7 +86,7 @@ impl Op<'_> {
             | Op::DeleteValues(_)
             | Op::Publish { .. }
             | Op::ForgetSessions { .. } => V0_5,
-            Op::AdoptRules | Op::CountOutage(_) => V0_6,
+            Op::AdoptRules | Op::CountOutage(_) | Op::DoubtTime(_) => V0_6,
             Op::SetOwned(owned) => owned.schedules.iter().map(|(_, set)| set.task.since()).fold(V0_5, Version::max),
             Op::Create(create) => create.since(),
             Op::BulkStart(start) => latest([(start.is_checked, V0_5)]),

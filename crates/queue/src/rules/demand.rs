@@ -92,6 +92,7 @@ impl Op<'_> {
             | Op::AllowPaging { .. }
             | Op::AdoptRules
             | Op::CountOutage(_)
+            | Op::DoubtTime(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime => Demand::Nothing,
         }

@@ -52,6 +52,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.sessions.forgotten = row.forgotten_sessions;
         store.paging_head = row.paging_head;
         store.tasks.due.outages = row.outages;
+        store.time_doubt = row.time_doubt;
         (store.has_adopted, store.events.digest) = (row.digest.is_some(), row.digest.unwrap_or(0));
         store.ids.epochs.clear();
         Ok(())

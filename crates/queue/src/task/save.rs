@@ -250,6 +250,7 @@ impl TaskStore {
             last_message: 0,
             outages: self.tasks.due.outages,
             digest: self.digest(),
+            time_doubt: self.time_doubt,
         }
     }
 

@@ -53,6 +53,8 @@ pub(crate) struct TaskStore {
     pub(super) paging_head: Option<u32>,
     /// See [`crate::Op::AdoptRules`].
     pub(super) has_adopted: bool,
+    /// See [`crate::Op::DoubtTime`].
+    pub(super) time_doubt: Millis,
     /// Maximum number of delays and leases that end at the start of an entry.
     due_per_entry: usize,
 
@@ -103,6 +105,7 @@ impl TaskStore {
             is_conserving: false,
             paging_head: None,
             has_adopted: false,
+            time_doubt: Millis(0),
             due_per_entry: DUE_PER_ENTRY,
             entry: EntryInfo { term: Term(0), index: Index(0), stamps: Stamps::default(), seed: [0; 16] },
             originator: Originator::SYSTEM,

@@ -23,6 +23,15 @@ impl TaskStore {
         self.clocks.schedule = self.clocks.schedule + length;
     }
 
+    /// See [`crate::Op::DoubtTime`].
+    pub(crate) fn doubt_time(&mut self, by: Millis) {
+        self.time_doubt = by;
+    }
+
+    pub(crate) fn time_doubt(&self) -> Millis {
+        self.time_doubt
+    }
+
     /// Prepares a step forward. A slice that it would bring near its end is kept for the rest of its time, up to
     /// [`WAIT_MAX`]. That time passes on the lease clock, like the window of an idempotency key.
     pub(crate) fn postpone_deletion(&mut self, step: Millis) {

@@ -206,6 +206,9 @@ pub enum Op<'a> {
     AdoptRules,
     /// Advances the schedule clock and all delays by a time in which no node ran. It ends its entry.
     CountOutage(Millis),
+    /// Records by how much the schedule clock may be behind, because the voters disagree about the time. Only leaders
+    /// read it: see [`base::machine::StateMachine::time_doubt`].
+    DoubtTime(Millis),
     /// Sets the schedule clock to that of the entry, even if that is earlier.
     ResetTime,
     /// Forgets up to 4,096 producer sessions, beginning with the one that was idle longest. From the first such
@@ -524,6 +527,7 @@ impl Originator {
             | Op::ForgetSessions { .. }
             | Op::AdoptRules
             | Op::CountOutage(_)
+            | Op::DoubtTime(_)
             | Op::PostponeDeletion(_) => Actor::System,
         };
         Originator { actor, operation: None }

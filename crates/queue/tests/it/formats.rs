@@ -222,7 +222,8 @@ fn is_the_servers(op: &Op<'_>) -> bool {
         Op::Batch(op) => {
             !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. } | BatchOp::Rerun(_) | BatchOp::Skip { .. })
         }
-        Op::ForgetSessions { .. } | Op::AllowPaging { .. } | Op::AdoptRules | Op::CountOutage(_) => true,
+        Op::ForgetSessions { .. } | Op::AllowPaging { .. } | Op::AdoptRules => true,
+        Op::CountOutage(_) | Op::DoubtTime(_) => true,
         _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
 }
@@ -527,6 +528,7 @@ fn operations() {
         Op::Publish { tenant: "acme", channel: "c", message: b"1" },
         Op::AdoptRules,
         Op::CountOutage(Millis(300)),
+        Op::DoubtTime(Millis(300)),
         Op::Callback(CallbackOp::Resend(Resend {
             tenant: "acme",
             command: "mail",
