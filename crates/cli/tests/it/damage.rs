@@ -223,6 +223,18 @@ fn a_member_that_has_lost_a_value_or_a_result_is_rebuilt() {
     }
 }
 
+/// Goal: a node does not take a lost result for one that has never existed.
+#[test]
+fn a_read_does_not_trust_a_vanished_row() {
+    let three = Three::new();
+    let ((mut nodes, id), addr) = (without_row(&three, "completed_*", &NO_SCRUB), three.addr(1));
+    ready(&addr);
+    assert_eq!(task(&addr, &id)["code"], "data_damaged");
+    nodes[1].wait_for("storage.rebuilt");
+    eventually("it has the task", || (task(&addr, &id)["state"] == "COMPLETED").then_some(()));
+    nodes.into_iter().for_each(stop);
+}
+
 /// Goal: the first write of a lost value makes its member differ.
 #[test]
 fn the_digest_covers_values() {
@@ -246,8 +258,15 @@ fn a_recovery_accepts_vanished_rows() {
     let (data, backup) = (folder.path().join("data"), shown(&folder.path().join("backup.tar")));
     let (server, addr) = Codeq::serve(&shown(&data), &[]);
     put_value(&addr);
+    let create = |queue| ask(&addr, TASKS, Some(&json!({"command": queue, "payload": 1}).to_string())).json();
+    let [live, ended] = ["greet", "mail"].map(|queue| create(queue)["id"].as_str().expect("it has an id").to_owned());
+    stop(server);
+    // The payload stays in its table when its task ends.
+    let (server, addr) = Codeq::serve(&shown(&data), &[]);
+    assert_eq!(complete(&addr, &claim(&addr, "mail")).status, 200);
     stop(server);
     change_row(&data, "DELETE FROM value_contents");
+    (0..2).for_each(|_| change_row(&data, "DELETE FROM payloads WHERE key = (SELECT min(key) FROM payloads)"));
     let (server, addr) = Codeq::serve(&shown(&data), &NO_SCRUB);
     let refused = run(&["snapshot", "save", &backup, "--endpoints", &addr], &[]);
     assert!(refused.status != Some(0) && refused.output.contains("is damaged"), "{refused:?}");
@@ -256,6 +275,11 @@ fn a_recovery_accepts_vanished_rows() {
     assert!(recovered.contains("table value_contents holds 0 rows and should hold 1"), "{recovered}");
     let (server, addr) = Codeq::serve(&shown(&data), &[]);
     assert_eq!(value(&addr), Value::Null);
+    for (id, state) in [(live, "CANCELLED"), (ended, "COMPLETED")] {
+        assert!(recovered.contains(&format!("task {id} has lost its payload")), "{recovered}");
+        let task = task(&addr, &id);
+        assert_eq!((&task["state"], task.get("payload")), (&json!(state), Some(&Value::Null)), "{task}");
+    }
     succeed(&["snapshot", "save", &backup, "--endpoints", &addr]);
     stop(server);
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::time::{Duration, Instant};
 
 use base::ShardId;
 use base::rows::TableId;
@@ -27,6 +28,13 @@ struct RowRequest {
 
 /// Requests that may wait for one thread; more are refused.
 const WANTED_MAX: usize = 10_000;
+
+/// A search that finds nothing counts at most this number of rows. The scrub counts larger tables.
+const COUNTED_MAX: u64 = 100_000;
+
+/// Such a count is valid for this time, or for [`COUNT_SHARE`] times its duration if that is longer.
+const COUNT_VALID_FOR: Duration = Duration::from_secs(1);
+const COUNT_SHARE: u32 = 100;
 
 /// The input of one thread.
 struct RowQueue {
@@ -102,12 +110,34 @@ impl Rows {
     }
 }
 
+/// Until when the last counts of some tables are valid.
+#[derive(Default)]
+struct Counted(BTreeMap<(ShardId, Vec<TableId>), Instant>);
+
+impl Counted {
+    /// Verifies that a row is not absent because it has vanished. The caller acts for the whole cluster: it would run
+    /// a finished batch again, or give up a webhook.
+    fn verify(&mut self, shard: ShardId, tables: &[TableId], reader: &mut dyn RowReader) -> Result<(), StorageError> {
+        let begun = Instant::now();
+        let valid_until = self.0.entry((shard, tables.to_vec())).or_insert(begun);
+        if *valid_until <= begun {
+            reader.begin()?;
+            let counted = reader.verify_row_counts(tables, COUNTED_MAX);
+            reader.end()?;
+            counted?;
+            *valid_until = begun + (begun.elapsed() * COUNT_SHARE).max(COUNT_VALID_FOR);
+        }
+        Ok(())
+    }
+}
+
 fn run(
     mut readers: BTreeMap<ShardId, Box<dyn RowReader>>,
     request: &Receiver<Option<RowRequest>>,
     replaced: &Mutex<Vec<(ShardId, Box<dyn RowReader>)>>,
     fail: &(dyn Fn(StorageError) + Send + Sync),
 ) {
+    let mut counted = Counted::default();
     while let Some(next) = next_request(request, readers.values_mut()) {
         readers.extend(replaced.lock().drain(..));
         let Some(RowRequest { shard, tables, key, reply }) = next.filter(|next| !next.reply.is_closed()) else {
@@ -120,7 +150,7 @@ fn run(
                     return Ok(Some((table, row)));
                 }
             }
-            Ok(None)
+            counted.verify(shard, &tables, &mut **reader).map(|()| None)
         };
         let found = retry_while_locked(find).map_err(|error| {
             fail(error);

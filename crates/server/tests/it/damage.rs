@@ -242,6 +242,8 @@ async fn the_review_of_batches_continues_after_an_unreadable_one() {
     let connection = Connection::open(path.join("shard-0.sqlite")).expect("it opens");
     assert_eq!(connection.execute("UPDATE failed_0 SET attempts = 7 WHERE command = ?", [damaged_task]), Ok(1));
     assert_eq!(connection.execute("DELETE FROM failed_0 WHERE command = ?", [deleted_task]), Ok(1));
+    // As if the server had deleted it.
+    assert_eq!(connection.execute("UPDATE row_counts SET rows = rows - 1 WHERE name = 'failed_0'", []), Ok(1));
     drop(connection);
 
     settings.node.clock.advance(Millis(9 * DAY_MS));

@@ -73,6 +73,11 @@ impl InPlace {
         format!("SELECT key FROM {slice} WHERE {} IS NULL", self.column())
     }
 
+    /// Like [`InPlace::owners`], for those whose row in the source is missing.
+    pub(super) fn owners_without_value(&self, slice: &str) -> String {
+        format!("{} AND key NOT IN (SELECT key FROM {})", self.owners(slice), self.name(self.source))
+    }
+
     /// Returns the SQL that deletes the row that the row with a given key in `slice` owns.
     pub(super) fn delete_owned(&self, slice: &str) -> String {
         format!("DELETE FROM {} WHERE key = ({} AND key = ?)", self.name(self.source), self.owners(slice))
