@@ -38,15 +38,16 @@ impl Helm {
 
     /// Renders the chart with a values file that has this text.
     pub(super) fn render(&self, values: &str) -> Result<Vec<Value>> {
-        self.render_chart(&root().join(CHART), values, &[])
+        parse(&self.text(&root().join(CHART), values, &[])?)
     }
 
-    pub(super) fn render_chart(&self, chart: &Path, values: &str, flags: &[&str]) -> Result<Vec<Value>> {
+    /// Returns what `helm template` prints for a chart.
+    pub(super) fn text(&self, chart: &Path, values: &str, flags: &[&str]) -> Result<String> {
         // A file, because `--set` reads numbers differently.
         let file = self.folder.within("values.yaml");
         std::fs::write(&file, values)?;
         let mut command = Command::new(&self.program);
         command.args(["template", RELEASE]).arg(chart).args(["--namespace", NAMESPACE, "--kube-version", KUBERNETES]);
-        parse(&printed(command.args(flags).arg("--values").arg(file))?)
+        printed(command.args(flags).arg("--values").arg(file))
     }
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::chart::environment::variables;
 use crate::chart::helm::{CHART, Helm};
-use crate::chart::objects::{container, only};
+use crate::chart::objects::{container, only, parse};
 use crate::chart::values::check_references;
 use crate::docker::printed;
 use crate::programs::Folder;
@@ -73,8 +73,8 @@ pub(crate) fn extract(commit: &str, folder: &Path) -> Result<PathBuf> {
 }
 
 fn compare(helm: &Helm, version: &str, old: &Path, new: &Path, values: &str) -> Result<()> {
-    // Since 0.5.0, only an upgrade accepts an unknown key.
-    let render = |chart| helm.render_chart(chart, values, &["--is-upgrade"]);
+    // The chart of 0.5.0 accepts an unknown key only in an upgrade.
+    let render = |chart| parse(&helm.text(chart, values, &["--is-upgrade"])?);
     let (old, new) = (render(old)?, render(new)?);
     check_references(&new)?;
     for object in &old {

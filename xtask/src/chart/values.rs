@@ -7,11 +7,12 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use crate::chart::environment::variables;
-use crate::chart::helm::Helm;
-use crate::chart::objects::{container, list, named, only, text};
+use crate::chart::helm::{CHART, Helm};
+use crate::chart::objects::{container, list, named, only, parse, text};
 use crate::docker::printed;
 use crate::documents::blocks;
 use crate::programs::Folder;
+use crate::repository::root;
 
 /// The page whose values files must render.
 const PAGE: &str = "docs/operate/kubernetes.md";
@@ -89,7 +90,6 @@ const REFUSED: &[(&str, &str)] = &[
     ("backup: {keep: 3}", "require backup.volume"),
     ("podDisruptionBudget: {maxUnavailable: 2}", "majority"),
     ("spread: {zones: always}", "zones"),
-    ("{replicaCount: 5, storage: {class: ssd}}", "unknown values: replicaCount, storage.class;"),
     ("backup: {upload: {schedule: '@daily'}}", "requires backup.upload.image"),
     ("backup: {upload: {schedule: '@daily', destination: /tmp/backups}}", "destination"),
     ("recovery: {claim: data-queue-codeq-0}", "requires replicas=0"),
@@ -105,6 +105,9 @@ pub(super) fn check(helm: &Helm, program: &Path) -> Result<()> {
     check_rendered(helm, &pinned, SET, "SERVER/image", &format!("codeq@{digest}"))?;
     let without = helm.render("podDisruptionBudget: {enabled: false}")?;
     ensure!(only(&without, "PodDisruptionBudget").is_err(), "the disruption budget cannot be disabled");
+    let unknown = helm.text(&root().join(CHART), "{commonLabels: {team: a}, storage: {class: ssd}}", &[])?;
+    ensure!(unknown.contains("unknown values: commonLabels, storage.class\n"), "unknown values cause no warning");
+    ensure!(parse(&unknown)? == helm.render("{}")?, "unknown values have an effect");
 
     let data = Folder::new("chart-data")?;
     for (values, name, expected) in VARIABLES {

@@ -1,6 +1,6 @@
 {{- /*
-The unknown keys of the objects that the schema leaves open, separated by commas. Earlier charts ignored such keys, and
-a schema cannot distinguish an installation from an upgrade. `global` and `enabled` belong to a parent chart.
+The unknown keys of the objects that the schema leaves open, separated by commas. Earlier charts ignored such keys, so
+they cause only a warning. `global` and `enabled` belong to a parent chart.
 */ -}}
 {{- define "codeq.unknownValues" -}}
 {{- $unknown := keys (omit .Values

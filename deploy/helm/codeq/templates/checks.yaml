@@ -29,9 +29,6 @@
 {{- if and (.Values.recovery).claim (int .Values.replicas) }}
 {{- fail "recovery.claim requires replicas=0; after the recovery, clear it with --set recovery.claim=" }}
 {{- end }}
-{{- if and .Release.IsInstall (include "codeq.unknownValues" .) }}
-{{- fail (printf "unknown values: %s; `helm show values` lists the known ones" (include "codeq.unknownValues" .)) }}
-{{- end }}
 {{- $tolerated := max 1 (div (sub .Values.replicas 1) 2) }}
 {{- if gt (int64 (.Values.podDisruptionBudget).maxUnavailable) $tolerated }}
 {{- fail (printf "podDisruptionBudget.maxUnavailable must be at most %d with %v replicas, so that a majority remains" $tolerated .Values.replicas) }}
