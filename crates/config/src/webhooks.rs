@@ -14,6 +14,9 @@ const PREVIOUS: &str = "webhook.previousSecrets";
 const TENANT_KEYS: &str = "webhook.tenantKeys";
 const TENANT_SECRETS: &str = "webhook.tenantSecrets";
 
+/// A word with fewer bytes may be part of a phrase, and could be guessed from its signature.
+const WORD_BYTES_MIN: usize = 16;
+
 /// Gives the settings of retries codeQ's defaults if one of them is set under codeQ's name.
 pub(crate) fn fit_defaults(values: &mut Values) {
     let names = ["webhook.maxAttempts", "webhook.backoffBase", "webhook.backoffMax"];
@@ -46,12 +49,17 @@ pub(crate) fn check(values: &Values, notices: &mut Vec<Notice>, problems: &mut V
         let text = format!("all lines of webhook.hmacSecret form one secret; put earlier secrets into {PREVIOUS}");
         notices.push(Notice::warning(text));
     }
-    if lines(values, PREVIOUS).any(|line| line.contains(char::is_whitespace)) {
-        let text = format!(
-            "{PREVIOUS} has a line with several words, which are separate secrets only if each begins with {PREFIX} or \
-             has at least {KEY_BYTES_MIN} bytes; use a line for each secret"
-        );
-        notices.push(Notice::warning(text));
+    let mut several = lines(values, PREVIOUS).filter(|line| line.contains(char::is_whitespace)).peekable();
+    if several.peek().is_some() {
+        let effect = match (several.any(may_be_phrase), values.flag("auth.strict")) {
+            (false, _) => "calls are signed with the line and with each word",
+            (true, false) => "calls are also signed with each word, so a receiver can guess a phrase word by word",
+            (true, true) => "with auth.strict, its short words do not count as secrets",
+        };
+        notices.push(Notice::warning(format!(
+            "{PREVIOUS} has a line with several words: {effect}; use a line for each secret, and write a phrase as \
+             {PREFIX} and its Base64"
+        )));
     }
 }
 
@@ -78,8 +86,9 @@ fn secrets_of(values: &Values) -> Secrets {
     for (tenant, secret) in lines(values, TENANT_SECRETS).filter_map(own_secret) {
         of_tenants.entry(tenant.into()).or_default().push(Secret::new(secret));
     }
+    let previous = lines(values, PREVIOUS).flat_map(|line| readings(line, values.flag("auth.strict")));
     Secrets {
-        shared: current.into_iter().chain(lines(values, PREVIOUS).flat_map(readings)).map(Secret::new).collect(),
+        shared: current.into_iter().chain(previous).map(Secret::new).collect(),
         tenant_keys: lines(values, TENANT_KEYS).map(Secret::new).collect(),
         of_tenants,
     }
@@ -94,11 +103,15 @@ fn own_secret(line: &str) -> Option<(&str, &str)> {
     (is_tenant(tenant) && secret.trim().len() >= KEY_BYTES_MIN).then(|| (tenant, secret.trim()))
 }
 
-/// Returns the secrets that a line of previous secrets can mean. Version 0.3 separates secrets by white space, so
-/// words that are keys count too. The words of a phrase do not: a signature with one of them would allow guessing it.
-fn readings(line: &str) -> Vec<&str> {
+fn may_be_phrase(line: &str) -> bool {
+    line.split_whitespace().any(|word| !word.starts_with(PREFIX) && word.len() < WORD_BYTES_MIN)
+}
+
+/// Returns the secrets that a line of previous secrets can mean. Versions 0.3 and 0.4 separate secrets by white space,
+/// so its words count too.
+fn readings(line: &str, is_strict: bool) -> Vec<&str> {
     let mut words: Vec<&str> = line.split_whitespace().collect();
-    if words.len() == 1 || words.iter().any(|word| !word.starts_with(PREFIX) && word.len() < KEY_BYTES_MIN) {
+    if words.len() == 1 || (is_strict && may_be_phrase(line)) {
         return vec![line];
     }
     words.extend((!line.starts_with(PREFIX)).then_some(line));
@@ -119,13 +132,15 @@ mod tests {
     }
 
     #[test]
-    fn previous_secrets_are_lines_or_keys() {
-        let (one, other) = ("1".repeat(KEY_BYTES_MIN), "2".repeat(KEY_BYTES_MIN));
+    fn previous_secrets_are_lines_and_words() {
+        let (one, other) = ("1".repeat(WORD_BYTES_MIN), "2".repeat(WORD_BYTES_MIN));
         let both = format!("{one} {other}");
-        let previous = format!("correct horse battery staple again\nwhsec_AAAA whsec_BBBB\n{both}");
-        let shared = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", &previous)]).unwrap().secrets.shared;
-        let texts: Vec<&str> = shared.iter().map(Secret::text).collect();
-        assert_eq!(texts, ["correct horse battery staple again", "whsec_AAAA", "whsec_BBBB", &one, &other, &both]);
+        let previous = format!("correct horse\nwhsec_AAAA whsec_BBBB\n{both}");
+        let all = ["correct", "horse", "correct horse", "whsec_AAAA", "whsec_BBBB", &one, &other, &both];
+        for (strict, expected) in [("false", &all[..]), ("true", &all[2..])] {
+            let settings = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", &previous), ("CODEQ_AUTH_STRICT", strict)]);
+            assert_eq!(Vec::from_iter(settings.unwrap().secrets.shared.iter().map(Secret::text)), expected);
+        }
     }
 
     #[test]
