@@ -149,9 +149,10 @@ fn nothing_is_dropped_in_silence() {
     fails(&target, &["import", &file], "incomplete");
     write(&whole.replace(r#""payload":"1""#, r#""payload":"{""#));
     fails(&target, &["import", &file], "line 2");
-    write(&whole.lines().filter(|line| !line.contains(r#""queue":"part""#)).collect::<Vec<_>>().join("\n"));
-    fails(&target, &["import", &file], "is 1, but the export wrote 2");
-    assert!(tasks(&target, "mail").is_empty());
+    write(&whole.lines().filter(|line| !line.contains(r#""queue":"mail""#)).collect::<Vec<_>>().join("\n"));
+    let edited = target.run(&["import", &file]);
+    assert!(edited.status == Some(0) && edited.output.contains("is 1, but the export wrote 2"), "{edited:?}");
+    assert_eq!(["mail", "part"].map(|queue| tasks(&target, queue).len()), [0, 1]);
     write(&whole.replace(r#""maxAttempts":5"#, r#""expiresAt":"2020-01-01T00:00:00Z""#));
     assert!(run(&target, &["import", &file]).contains("expired: 1"));
     let moved = tasks(&target, "mail").remove(0);

@@ -90,21 +90,24 @@ fn tables_need_no_new_parameters() {
     }
 }
 
-/// Goal: a script gets no part of a page with a missing result, unless it accepts that or reads no results.
+/// Goal: a script that reads only the results gets no part of a page with a missing one, unless it accepts that. Output
+/// that shows the cause is complete, with a warning.
 #[test]
-fn a_missing_result_is_an_error() {
+fn a_missing_result_fails_only_as_a_field() {
     let page = json!({"results": [
         {"number": 0, "state": "COMPLETED", "result": {"n": 4711}},
         {"number": 1, "state": "COMPLETED", "resultOmitted": true},
     ]});
-    for (options, status, has_result) in [
-        ("--field result.n", 1, false),
-        ("-o json", 1, false),
-        ("-o table", 1, true),
-        ("--field result.n --allow-missing", 0, true),
-        ("--field state", 0, false),
+    for (options, status, has_result, warns) in [
+        ("--field result.n", 1, false, false),
+        ("-o json", 0, true, true),
+        ("-o table", 0, true, true),
+        ("-o json --allow-missing", 0, true, false),
+        ("--field result.n --allow-missing", 0, true, false),
+        ("--field state", 0, false, false),
     ] {
         let end = run_against(&format!("batch results b {options}"), "200 OK", &page);
         assert_eq!((end.status, end.output.contains("4711")), (Some(status), has_result), "{options}: {end:?}");
+        assert_eq!(end.output.contains("warning: missing results: 1;"), warns, "{options}: {end:?}");
     }
 }

@@ -119,7 +119,7 @@ fn a_step_needs_a_lease_and_a_valid_name() {
 /// Goal: a second step with the same name fails, also if the first one was saved by an earlier attempt. A step that has
 /// failed can be tried again, and a redrive can clear the steps.
 #[test]
-fn a_repeated_step_is_an_error() {
+fn a_step_with_another_command_is_an_error() {
     let server = MemoryServer::start(&[]);
     let id = server.line("task create long 1 --field id");
     let id = id.trim();
@@ -138,6 +138,9 @@ fn a_repeated_step_is_an_error() {
             assert_eq!(step("false").status, Some(1));
         }
         assert_eq!(step(&format!("echo {word}")).output.trim(), printed);
+        let same = step(&format!("echo {word}"));
+        assert!(same.status == Some(0) && same.output.contains("warning: this attempt has passed"), "{same:?}");
+        assert!(same.output.lines().any(|line| line == printed), "{same:?}");
         let again = step("echo again");
         assert!(again.status == Some(1) && again.output.contains("already has a step"), "{again:?}");
         server.line(&format!("task fail {lease} --error no"));

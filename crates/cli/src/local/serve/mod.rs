@@ -22,7 +22,7 @@ use crate::local::config::report_invalid;
 use crate::local::flags::SettingFlags;
 use crate::local::logs::Log;
 use crate::local::serve::banner::{started, welcome};
-use crate::local::serve::exit::{FAILED, NOT_ADMITTED, RETIRED, SETTINGS_REFUSED, status};
+use crate::local::serve::exit::{FAILED, NOT_ADMITTED, RETIRED, status};
 use crate::local::serve::memory::{release_memory_regularly, respect_data_limit};
 use crate::signals::{Signals, StopReason};
 
@@ -69,9 +69,8 @@ fn run_logged(
     ready: impl FnOnce(&Server),
 ) -> ExitCode {
     let data = &configuration.settings.node.data;
-    if let Some(why) = owner::refusal(data) {
-        log.fatal(&why);
-        return ExitCode::from(SETTINGS_REFUSED);
+    if let Some(text) = owner::warning(data) {
+        tracing::warn!(target: LOG_TARGET, event = "config.notice", "{text}");
     }
     // Huge pages would increase the memory for an idle stream from 30 to 45 KiB.
     system::disable_huge_pages();

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use api::v1::resources::BatchResult;
 use clap::Args;
 use client::Client;
@@ -26,7 +26,7 @@ pub(crate) struct ResultsArgs {
     /// Also list the results of child batches, or of the tasks with `dependsOnAll`. The table has both by default.
     #[arg(long, value_name = "KIND,…", value_delimiter = ',', value_parser = ["children", "final"])]
     include: Vec<String>,
-    /// Succeed even if results are missing. --field prints them as empty text.
+    /// Accept missing results without a warning. Without it, --field result fails instead of printing empty text.
     #[arg(long)]
     allow_missing: bool,
     #[command(flatten)]
@@ -35,17 +35,18 @@ pub(crate) struct ResultsArgs {
 
 pub(super) async fn list_results(client: Client, args: &ResultsArgs) -> Result<(), CommandError> {
     let format = args.target.call.format();
-    let (omitted, empty) = (Cell::new(0_u32), Cell::new(0_u32));
+    let (missing, empty) = (Cell::new(0_u32), Cell::new(0_u32));
     let check = |item: &str| -> anyhow::Result<()> {
         let task: BatchResult<String> = parse(item)?;
         match (format, why_missing(&task)) {
             _ if args.allow_missing => {}
             (Format::Fields(fields), _) if !fields.has("result") => {}
-            (Format::Table, _) => omitted.set(omitted.get() + u32::from(task.result_omitted)),
-            (_, Some(why)) => bail!("the result of task {} is missing ({why}); {ADVICE}", task.number),
+            // The table and JSON say that a result is missing. An empty field does not.
+            (Format::Table, _) => missing.set(missing.get() + u32::from(task.result_omitted)),
+            (Format::Json, why) => missing.set(missing.get() + u32::from(why.is_some())),
+            (Format::Fields(_), Some(why)) => bail!("the result of task {} is missing ({why}); {ADVICE}", task.number),
             // Scripts of version 0.4 expect an empty line for a failed task and for a child batch.
             (Format::Fields(_), None) => empty.set(empty.get() + u32::from(find(item, "result").is_none())),
-            (Format::Json, None) => {}
         }
         Ok(())
     };
@@ -65,10 +66,10 @@ pub(super) async fn list_results(client: Client, args: &ResultsArgs) -> Result<(
             empty.get()
         ));
     }
-    match omitted.get() {
-        0 => Ok(()),
-        count => Err(anyhow!("results that are no longer kept: {count}; {ADVICE}").into()),
+    if missing.get() > 0 {
+        output::note(&format!("warning: missing results: {}; {ADVICE}", missing.get()));
     }
+    Ok(())
 }
 
 fn why_missing(task: &BatchResult<String>) -> Option<&'static str> {

@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::output;
+
 /// The version of the file's format.
 const FORMAT: u32 = 1;
 
@@ -165,7 +167,7 @@ pub(super) fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::R
     }))
 }
 
-/// Checks that a file is a complete export.
+/// Checks that a file is an export with its last line. Users remove or add other lines, so that causes only a warning.
 pub(super) fn check(path: &Path) -> anyhow::Result<()> {
     let name = path.display();
     let mut lines = read(path)?;
@@ -180,11 +182,12 @@ pub(super) fn check(path: &Path) -> anyhow::Result<()> {
         let line = line?;
         if let Line::End { counts: Some(exported) } = &line {
             for ((kind, found), (_, exported)) in counts.named().into_iter().zip(exported.named()) {
-                ensure!(
-                    found == exported,
-                    "the number of {kind} in {name} is {found}, but the export wrote {exported}; export again, or \
-                     correct the counts in the last line if you have edited the file"
-                );
+                if found != exported {
+                    output::note(&format!(
+                        "warning: the number of {kind} in {name} is {found}, but the export wrote {exported}; unless \
+                         you have edited the file, export again"
+                    ));
+                }
             }
         }
         counts.add(&line);

@@ -124,7 +124,7 @@ async fn run_step(
     let saved: Members = parse(members.get("savedState").map_or("{}", |saved| saved.get()))?;
     let used = lease.lease_token.as_deref().map(UsedSteps::of);
     match &used {
-        Some(used) => used.check(name)?,
+        Some(used) => used.check(name, program)?,
         None if saved.contains_key(name) => {
             output::note(&format!("warning: step {name:?} has run before; to detect a loop, set --lease-token"));
         }
@@ -152,7 +152,7 @@ async fn run_step(
         }
     };
     if let Some(used) = &used {
-        used.add(name)?;
+        used.add(name, program)?;
     }
     print(printed.as_bytes())?;
     Ok(None)
