@@ -183,7 +183,9 @@ pub(super) const PYTHON: Released = Released {
         subject: "venv/bin/python release/sdks/python/conformance.py",
         tests: r#"mkdir sdk; cp -r "$SDK"/{src,pyproject.toml} release/sdks/python/{README.md,examples,tests} sdk
             ln -s release/sdks/conformance .; export CHECKOUT=$PWD/release; cd sdk
-            ../venv/bin/pytest; ../../python/django/bin/pytest tests/test_django*.py"#,
+            # It expects a refusal that has broken programs of 0.4.0. Today's SDK warns, unless it is `strict`.
+            ../venv/bin/pytest --deselect tests/test_versions.py::test_a_record_is_not_replaced_by_its_defaults
+            ../../python/django/bin/pytest tests/test_django*.py"#,
     },
     sdk: Pairing {
         build: "../python/venv/bin/pip install --quiet --no-compile --no-build-isolation --target packages \
