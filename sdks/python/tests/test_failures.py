@@ -18,7 +18,7 @@ import pytest
 from harness import IS_TIMED, LONGEST, Server, expect_timely, until
 
 from codeq import Codeq, Event, Fail, Interruption, LeaseLengths, Policy, Retry, current_job
-from codeq.worker import Settings, threads
+from codeq.worker import Settings, leases, threads
 
 SOURCES = str(Path(__file__).parents[1] / "src")
 
@@ -157,6 +157,27 @@ def test_a_coroutine_is_cancelled_at_the_time_limit_of_its_task(app: Codeq) -> N
     with app.worker():
         assert app.wait(hang.create().id, LONGEST).state == "DEAD"
     assert seen == ["started", Interruption.TIMED_OUT] * 2
+
+
+def test_a_late_extension_does_not_hide_the_time_limit(app: Codeq, monkeypatch: pytest.MonkeyPatch) -> None:
+    seen: list[object] = []
+
+    async def unanswered(*_: object) -> None:
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(leases.Leases, "_extend", unanswered)
+
+    # Nine tenths of the lease are over before the time limit is reached.
+    @app.task("python.late_extension", attempt_timeout=9, max_attempts=1)
+    async def hang() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            seen.append(current_job().interruption)
+
+    with app.worker():
+        assert app.wait(hang.create().id, LONGEST).state == "DEAD"
+    assert seen == [Interruption.TIMED_OUT]
 
 
 def test_hung_threads_free_their_slots_up_to_a_limit(

@@ -185,8 +185,8 @@ class Attempts:
     def _set_timer(self, call: Call, held: Held) -> asyncio.TimerHandle:
         """Makes an attempt fail at the limit of the worker or at that of its task, whichever comes first."""
         own, of_task = self._settings.time_limit or math.inf, held.job.task.attempt_timeout or math.inf
-        left_of_task = held.received + of_task - min(of_task / 10, REPORT_MARGIN) - time.monotonic()
-        left, limit = min((own, own), (left_of_task, of_task))
+        held.limit_at = held.received + of_task - min(of_task / 10, REPORT_MARGIN)
+        left, limit = min((own, own), (held.limit_at - time.monotonic(), of_task))
         return asyncio.get_running_loop().call_later(left, self._time_out, call, held, limit)
 
     def _time_out(self, call: Call, held: Held, limit: float) -> None:

@@ -1,12 +1,14 @@
 """Extends each lease after a third of the length that the server has granted, and retries until that succeeds.
 
-A lease counts as lost if the server says so, or if it could not be extended within nine tenths of its length.
+A lease counts as lost if the server says so, or if it could not be extended within nine tenths of its length. One that lasts
+until the time limit of its attempt needs no extension, so that limit ends it instead.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -39,6 +41,14 @@ class Held:
     """Asks the function to stop. `None` after the function has ended."""
     is_asking: bool = False
     """Whether an extension is in flight."""
+    limit_at: float = math.inf
+    """When the worker ends the attempt because of its `attempt_timeout`."""
+    earlier_end: float = 0
+    """The latest end of the lease before its last extension. A slow answer makes that extension seem to shorten it."""
+
+    def lasts_until_limit(self) -> bool:
+        """Whether the attempt ends before its lease."""
+        return max(self.earlier_end, self.since + self.length) >= self.limit_at
 
 
 class Leases:
@@ -81,7 +91,7 @@ class Leases:
         now, due = time.monotonic(), []
         for held in list(self._held):
             age = now - held.since
-            if age >= held.length * 0.9:
+            if age >= held.length * 0.9 and not held.lasts_until_limit():
                 self._lose(held, "the worker could not extend it in time")
             elif age >= held.length / 3 and not held.is_asking:
                 held.is_asking = True
@@ -109,6 +119,7 @@ class Leases:
             if held not in self._held:
                 continue
             if isinstance(answer, attempts.Extended):
+                held.earlier_end = max(held.earlier_end, held.since + held.length)
                 held.since, held.length = sent, answer.lease
                 self._check_soon(held.length)
                 if answer.cancel_requested and held.interrupt:
