@@ -104,11 +104,20 @@ fn command_facts(page: &str) -> BTreeSet<String> {
             for (label, values) in help.split(". ").filter_map(|sentence| sentence.split_once(": ")) {
                 if ["Default", "Values", "Environment"].contains(&label) && values.starts_with('`') {
                     facts.extend(code_spans(values).map(|value| format!("{command} has {name} with {label}: {value}")));
+                } else if let Some(value) = plain_value(values).filter(|_| label == "Default") {
+                    facts.insert(format!("{command} has {name} with {label}: {value}"));
                 }
             }
         }
     }
     facts
+}
+
+/// The value at the start of a sentence, such as `keep` or `1 hour`. A longer text is a description, which may be
+/// reworded.
+fn plain_value(text: &str) -> Option<&str> {
+    let value = text.split(", ").next()?.trim_end_matches('.');
+    (value.split(' ').count() <= 2).then_some(value)
 }
 
 /// Each field, value and method, with the definitions that contain it.
@@ -144,6 +153,10 @@ mod tests {
             ("errors", "`not_leader` | 307", "`not_leader` | 308", true),
             ("metrics", "`command`, `status`", "`queue`, `status`", true),
             ("cli", "Default: `5s`", "Default: `6s`", true),
+            ("cli", "Default: keep.", "Default: clear.", true),
+            ("cli", "Default: keep.", "Default: `keep`.", false),
+            ("cli", "Default: 100, and", "Default: 10, and", true),
+            ("cli", "the voter with the most complete log", "the voter whose log is the most complete", false),
             ("cli", "`-q, --queue", "`--queue", true),
             ("cli", "`WAITING`, ", "", true),
             ("cli", "`WAITING`, ", "`WAITING`, `NEW`, ", false),
