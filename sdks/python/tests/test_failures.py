@@ -143,10 +143,11 @@ def test_leases_are_extended_at_the_granted_length(app: Codeq) -> None:
 POLICY = Policy(max_attempts=5, priority_tiers=[0], dead_letter_topic_ref="dead", lease=LeaseLengths(max_seconds=2))
 
 
-def test_a_coroutine_is_cancelled_at_the_time_limit_of_its_task(app: Codeq) -> None:
+def hang_until_dead(app: Codeq, queue: str, limit: float, attempts: int) -> list[object]:
+    """Runs a coroutine that never returns. Returns its starts and its interruptions."""
     seen: list[object] = []
 
-    @app.task("python.limit", attempt_timeout=1 if IS_TIMED else 5, max_attempts=2)
+    @app.task(queue, attempt_timeout=limit, max_attempts=attempts)
     async def hang() -> None:
         seen.append("started")
         try:
@@ -156,28 +157,22 @@ def test_a_coroutine_is_cancelled_at_the_time_limit_of_its_task(app: Codeq) -> N
 
     with app.worker():
         assert app.wait(hang.create().id, LONGEST).state == "DEAD"
+    return seen
+
+
+def test_a_coroutine_is_cancelled_at_the_time_limit_of_its_task(app: Codeq) -> None:
+    seen = hang_until_dead(app, "python.limit", limit=1 if IS_TIMED else 5, attempts=2)
     assert seen == ["started", Interruption.TIMED_OUT] * 2
 
 
 def test_a_late_extension_does_not_hide_the_time_limit(app: Codeq, monkeypatch: pytest.MonkeyPatch) -> None:
-    seen: list[object] = []
-
     async def unanswered(*_: object) -> None:
         await asyncio.Event().wait()
 
     monkeypatch.setattr(leases.Leases, "_extend", unanswered)
-
     # Nine tenths of the lease are over before the time limit is reached.
-    @app.task("python.late_extension", attempt_timeout=9, max_attempts=1)
-    async def hang() -> None:
-        try:
-            await asyncio.Event().wait()
-        finally:
-            seen.append(current_job().interruption)
-
-    with app.worker():
-        assert app.wait(hang.create().id, LONGEST).state == "DEAD"
-    assert seen == [Interruption.TIMED_OUT]
+    seen = hang_until_dead(app, "python.late_extension", limit=9, attempts=1)
+    assert seen == ["started", Interruption.TIMED_OUT]
 
 
 def test_hung_threads_free_their_slots_up_to_a_limit(
