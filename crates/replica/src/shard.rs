@@ -33,7 +33,7 @@ use crate::pacing::{self, Pacing};
 use crate::paging::Paging;
 use crate::reads::{Late, Reads};
 use crate::restores::{RestoreStep, Restores};
-use crate::stamp::{Stamper, stamped_at};
+use crate::stamp::{Stamped, Stamper};
 use crate::time::{Agreement, WallClocks};
 use crate::tokens::{Joining, TokenStep};
 use crate::waiters::{WaitTarget, Waiter, Waiters};
@@ -160,8 +160,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     applied: Index,
     applied_term: Term,
     applied_stamps: Stamps,
-    /// When a leader stamped `applied_stamps`, or the first turn of this process if that is later. `None` before it.
-    stamped_at: Option<Mono>,
+    /// The origin of `applied_stamps`. `None` before the first turn of this process.
+    stamped: Option<Stamped>,
     proposed_stamps: Stamps,
     members: Members,
     /// The last entry proposed here that changes the members, until it is applied.
@@ -233,7 +233,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             applied: applied.0,
             applied_term: applied.1,
             applied_stamps: stamps,
-            stamped_at: None,
+            stamped: None,
             proposed_stamps: stamps,
             members,
             changing: None,
@@ -273,7 +273,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Follows the clocks of the voters.
     pub(crate) fn agree(&mut self, now: Now, clocks: &WallClocks) {
         let was_settled = self.agreement.is_settled();
-        let logged = self.applied_stamps.schedule + (now.mono - self.stamped_at.unwrap_or(now.mono));
+        let logged = self.applied_stamps.schedule + (now.mono - self.stamped(now).at);
         self.agreement.update(now, self.config.id, &self.members.configuration.voters, clocks, logged);
         let agreed = self.agreed(now);
         self.outages.weigh(now, self.agreement);
@@ -749,7 +749,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if let Some(lost) = self.group.lost() {
             return Err(Halt::Lost(self.id, lost));
         }
-        self.stamped_at.get_or_insert(now.mono);
+        self.stamped = Some(self.stamped(now));
         if self.needs_snapshot && self.restoring.is_some() {
             // The request is repeated until consensus accepts it.
             self.needs_snapshot = !self.group.request_snapshot();
@@ -1075,9 +1075,13 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     /// Adopts the clocks of the state, after an entry or a snapshot has advanced it.
     fn follow_stamps(&mut self, now: Now) {
-        let (last_at, next) = (self.stamped_at.unwrap_or(now.mono), self.loaded().stamps());
-        self.stamped_at = Some(stamped_at(self.applied_stamps, last_at, next, self.agreed(now)));
+        let next = self.loaded().stamps();
+        self.stamped = Some(self.stamped(now).then(self.applied_stamps, next, self.applied_term, self.agreed(now)));
         self.applied_stamps = next;
+    }
+
+    fn stamped(&self, now: Now) -> Stamped {
+        self.stamped.unwrap_or(Stamped::found(now.mono))
     }
 
     /// Returns the requests whose entry this is. Requests of entries that were replaced in the log fail.
@@ -1150,7 +1154,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let shard = self.id;
         let term = self.status.term;
         let index = self.applied;
-        let mut stamper = Stamper::begin_term(self.applied_stamps, self.stamped_at.unwrap_or(now.mono), now);
+        let mut stamper = Stamper::begin_term(self.applied_stamps, self.stamped(now).at, now);
         let last = self.applied_stamps.lease;
         let resumed = stamper.stamp(now).lease;
         self.stamper = Some(stamper);
@@ -1545,7 +1549,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         (self.applied, self.applied_term, self.checkpoint) = (index, term, index);
         self.applied_stamps = self.loaded().stamps();
         self.proposed_stamps = self.applied_stamps;
-        self.stamped_at = Some(now.mono);
+        self.stamped = Some(Stamped::found(now.mono));
         self.outages.on_restored();
         // The clocks continue from their values in the backup.
         if self.stamper.is_some() {

@@ -5,7 +5,7 @@
 //! a term, and when [`crate::outages`] says so. The wall time here is the one on which the voters agree, see
 //! [`crate::time`].
 
-use base::{LeaseTime, Millis, Mono, ScheduleTime, Stamps};
+use base::{LeaseTime, Millis, Mono, ScheduleTime, Stamps, Term};
 
 use crate::event::Now;
 use crate::time::SKEW_MAX;
@@ -13,15 +13,36 @@ use crate::time::SKEW_MAX;
 /// Interval at which the rate of the schedule clock is computed again.
 const ANCHOR: Millis = Millis(1_000);
 
-/// Returns when a leader has stamped `next`, on this process's clock. It has stamped `last` at `last_at`.
-///
-/// A member can apply an entry long after it was stamped, for example after a pause. If it is then elected, the age of
-/// that entry must count, or all leases and delays would grow by it. Too high an age would end leases early, so both
-/// clocks must show it: the lease clock may have paused between the entries, and the wall time may have jumped.
-pub(crate) fn stamped_at(last: Stamps, last_at: Mono, next: Stamps, now: Now) -> Mono {
-    let age = (now.mono - (last_at + (next.lease - last.lease))).min(now.wall - next.schedule);
-    // A small age may be the drift between two clocks, which must not add up.
-    if age > SKEW_MAX { Mono(now.mono.0 - age.0) } else { now.mono }
+/// When and by whom the last applied stamps were made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamped {
+    /// On this process's clock, and never earlier than the true time.
+    pub(crate) at: Mono,
+    /// The term of the leader, if it is known.
+    pub(crate) term: Option<Term>,
+}
+
+impl Stamped {
+    /// Returns the origin of stamps that this process has found, in a checkpoint or a backup.
+    pub(crate) fn found(now: Mono) -> Stamped {
+        Stamped { at: now, term: None }
+    }
+
+    /// Returns the origin of `next`, which follows `last` in an entry of `term`.
+    ///
+    /// A member can apply an entry long after it was stamped, for example after a pause. If it is then elected, the age
+    /// of that entry must count, or all leases and delays would grow by it. Too high an age would end leases early, so
+    /// both clocks must show it: the leader's machine may have slept, and the wall time may have jumped. Only stamps of
+    /// one leader are compared, because both clocks can fall behind at an election.
+    pub(crate) fn then(self, last: Stamps, next: Stamps, term: Term, now: Now) -> Stamped {
+        if next == last {
+            return self;
+        }
+        let age = (now.mono - (self.at + (next.lease - last.lease))).min(now.wall - next.schedule);
+        // A small age may be the drift between two clocks, which must not add up.
+        let is_old = self.term == Some(term) && age > SKEW_MAX;
+        Stamped { at: if is_old { Mono(now.mono.0 - age.0) } else { now.mono }, term: Some(term) }
+    }
 }
 
 /// Both clocks of one shard on its leader.
@@ -101,11 +122,23 @@ mod tests {
 
     #[test]
     fn an_entry_is_old_only_if_both_clocks_say_so() {
-        let at = |next, now| stamped_at(applied(0, 100_000), Mono(0), next, now).0;
+        let last = Stamped { at: Mono(0), term: Some(Term(1)) };
+        let at = |next, now| last.then(applied(0, 100_000), next, Term(1), now).at.0;
         assert_eq!(at(applied(5_000, 105_000), now(60_000, 160_000)), 5_000, "this member was paused");
-        assert_eq!(at(applied(0, 100_000), now(60_000, 160_000)), 0, "a new leader repeats the last stamps");
         assert_eq!(at(applied(5_000, 160_000), now(60_000, 160_000)), 60_000, "the other members were stopped");
         assert_eq!(at(applied(59_900, 159_900), now(60_000, 900_000)), 60_000, "the wall time has jumped");
+    }
+
+    #[test]
+    fn entries_of_a_new_leader_whose_clocks_have_fallen_behind_are_not_old() {
+        let first = Stamped { at: Mono(0), term: Some(Term(1)) };
+        let last = applied(0, 100_000);
+        let repeated = first.then(last, last, Term(2), now(6_000, 106_000));
+        assert_eq!(repeated, first, "a new leader first repeats the last stamps");
+        let behind = repeated.then(last, applied(1_000, 101_000), Term(2), now(6_000, 106_000));
+        assert_eq!(behind.at, Mono(6_000));
+        let later = behind.then(applied(1_000, 101_000), applied(3_000, 103_000), Term(2), now(8_000, 108_000));
+        assert_eq!(later.at, Mono(8_000));
     }
 
     #[test]
