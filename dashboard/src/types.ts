@@ -605,6 +605,11 @@ export interface components {
       leaseToken?: string | null;
       /** @description Tasks for the same batch. */
       tasks?: components["schemas"]["BatchTask"][] | null;
+      /**
+       * @description Whether tasks `wait` for room in a full queue, or the request is refused.
+       * @enum {string|null}
+       */
+      whenFull?: "wait" | "refuse" | null;
     };
     /** @description A claim of one or more tasks. */
     Claim: {
@@ -816,6 +821,8 @@ export interface components {
       batch?: boolean | null;
       /** @description Name of the queue. */
       command: string;
+      /** @description `false` lets the interval count from the Unix epoch despite `startAt`. */
+      countsFromStart?: boolean | null;
       /** @description Cron expression. */
       cron?: string | null;
       /**
@@ -1527,6 +1534,11 @@ export interface components {
       seal?: boolean | null;
       /** @description The tasks. */
       tasks?: components["schemas"]["BatchTask"][] | null;
+      /**
+       * @description Whether tasks `wait` for room in a full queue, or the request is refused.
+       * @enum {string|null}
+       */
+      whenFull?: "wait" | "refuse" | null;
     };
     /** @description A failed attempt. */
     Nack: {
@@ -1579,10 +1591,20 @@ export interface components {
       } | null;
       /** @description A name for people and for searches. It need not be unique. */
       name?: string | null;
+      /**
+       * @description Whether a redrive will `repeat` what has followed from the failure, or `keep` it. Child batches inherit it.
+       * @enum {string|null}
+       */
+      onRedrive?: "repeat" | "keep" | null;
       /** @description Whether tasks can be added later. */
       open?: boolean | null;
       /** @description The tasks. */
       tasks?: components["schemas"]["BatchTask"][] | null;
+      /**
+       * @description Whether tasks `wait` for room in a full queue, or the request is refused.
+       * @enum {string|null}
+       */
+      whenFull?: "wait" | "refuse" | null;
     };
     /** @description A dependency that has its own `ifFailed`. */
     NewDependency: {
@@ -1598,6 +1620,8 @@ export interface components {
     NewSchedule: {
       /** @description Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
       batch?: boolean | null;
+      /** @description `false` lets the interval count from the Unix epoch despite `startAt`. */
+      countsFromStart?: boolean | null;
       /** @description Cron expression. */
       cron?: string | null;
       /**
@@ -1832,7 +1856,7 @@ export interface components {
       sampleIds?: string[];
       /** @description The number of tasks that it could not change. */
       skipped: number;
-      /** @description The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `payloadTooLarge` or `tooManyQueues`. */
+      /** @description The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `full`, `payloadTooLarge` or `tooManyQueues`. */
       skippedBy?: {
         [key: string]: number;
       };
@@ -2262,7 +2286,7 @@ export interface components {
       series?: components["schemas"]["QueueSeries"];
       /** @description The shard that stores the queue. For a spread queue, the one with its policy and its keys. */
       shard: number;
-      /** @description Whether its tasks are spread over all shards. */
+      /** @description Whether its new tasks are spread over all shards. */
       spread?: boolean;
       /** @description The tenant. */
       tenantId: string;
@@ -2561,6 +2585,8 @@ export interface components {
       attempts?: "reset" | "keep" | null;
       /** @description Delay until the task becomes ready. */
       delaySeconds?: number | null;
+      /** @description Whether to ignore unique keys, ordering keys, the size of the payload and the state of the batch. */
+      force?: boolean | null;
       /** @description New payload: any JSON value except `null`. */
       payload?: unknown;
       /** @description New priority. */
@@ -2586,6 +2612,8 @@ export interface components {
       filter?: {
         [key: string]: unknown;
       } | null;
+      /** @description Whether to ignore unique keys, ordering keys, the size of payloads and the state of batches. */
+      force?: boolean | null;
       /** @description The new priority. */
       priority?: number | null;
       /** @description The maximum number of tasks per second. The default is 100. */
@@ -2597,6 +2625,11 @@ export interface components {
       savedState?: "keep" | "clear" | null;
       /** @description The states of the tasks. The default is `DEAD` for dead letters, and otherwise `DEAD` and `FAILED`. */
       states?: ("DEAD" | "FAILED" | "CANCELLED" | "DELAYED")[] | null;
+      /**
+       * @description Whether to `wait` for room in a full queue, or to `refuse` and so skip the task.
+       * @enum {string|null}
+       */
+      whenFull?: "wait" | "refuse" | null;
     };
     /** @description The result of a reload. */
     Reloaded: {
@@ -3584,7 +3617,7 @@ export interface components {
       } | null;
       /** @description How long ended tasks are kept, in seconds. */
       retentionSeconds?: number | null;
-      /** @description `true` spreads the queue over all shards, which cannot be undone. Its order is then approximate, and its only limit can be `maxPayloadBytes`. `false` keeps a new queue in one shard despite the setting `spreadQueues`. */
+      /** @description `true` spreads the queue over all shards, and makes its order approximate. `false` and every limit except `maxPayloadBytes` return it to one shard, or keep it there despite the setting `spreadQueues`. */
       spread?: boolean | null;
     };
     /** @description The length of leases, 0.1 seconds to 7 days. */
@@ -3660,7 +3693,7 @@ export interface components {
       retention?: components["schemas"]["TopicRetention"];
       /** @description How long ended tasks are kept, in seconds. */
       retentionSeconds?: number;
-      /** @description `true` spreads the queue over all shards, which cannot be undone. Its order is then approximate, and its only limit can be `maxPayloadBytes`. `false` keeps a new queue in one shard despite the setting `spreadQueues`. */
+      /** @description `true` spreads the queue over all shards, and makes its order approximate. `false` and every limit except `maxPayloadBytes` return it to one shard, or keep it there despite the setting `spreadQueues`. */
       spread?: boolean | null;
     };
     /** @description How long ended tasks are kept, in seconds. */

@@ -165,7 +165,7 @@ impl BulkSteps {
         let Some(mut page) = run.ahead.page(operation, found, places, &reached) else { return true };
         run.due = Instant::now() + pace;
         run.last_step = Some((Instant::now(), operation.processed));
-        if operation.readmits() {
+        if plan.asks_batches() {
             let Ok(bars) = redrive_bars(&self.shards, &page.tasks).await else { return false };
             page.barred = bars.into_keys().collect();
         }

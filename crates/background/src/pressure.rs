@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use base::ShardId;
 use cluster::Freshness;
 use observe::metrics::Metrics;
 use queue::FINE_SLICES_MAX;
 use queue::admission::ShardUsage;
-use queue::version::V0_6;
+use queue::version::{V0_5, V0_6};
 use service::shards::Shards;
 use service::{operations, queries};
 
@@ -28,12 +29,14 @@ pub(super) struct PressureWatch {
     /// The last reading of each shard.
     usage: Vec<ShardUsage>,
     has_warned_of_slices: bool,
+    /// A member has run version 0.4 or earlier. The files of a node that has joined it do not show that.
+    has_met_0_4: bool,
 }
 
 impl PressureWatch {
     pub(super) fn new(shards: Shards, metrics: Arc<Metrics>) -> PressureWatch {
         let usage = shards.all().map(|_| ShardUsage::default()).collect();
-        PressureWatch { usage, shards, metrics, has_warned_of_slices: false }
+        PressureWatch { usage, shards, metrics, has_warned_of_slices: false, has_met_0_4: false }
     }
 
     /// Returns whether the usage has changed.
@@ -42,7 +45,10 @@ impl PressureWatch {
         let readings = shards.all().map(|shard| shards.read(shard, queries::usage(), Freshness::STALE));
         for (usage, reading) in self.usage.iter_mut().zip(futures_util::future::join_all(readings).await) {
             // A shard that is being replaced will need about as much as before.
-            if let Ok((_, read)) = reading {
+            if let Ok((position, read)) = reading {
+                if position.shard == ShardId(0) {
+                    shards.defaults_choice().set_origin(read.is_from_0_4 || (read.has_old_rules && self.has_met_0_4));
+                }
                 *usage = read;
             }
         }
@@ -58,10 +64,12 @@ impl PressureWatch {
             // This is refused while a member is older.
             drop(shards.submit(shard, &operations::allow_paging()).await);
         }
+        self.has_met_0_4 |= shards.node().older(V0_5).is_some();
         // A node without peers adopts the rules in the first entry of its term, which can follow this reading.
         let adopts = shards.node().peer_addr().is_some() && shards.node().behind(V0_6).is_none();
         for shard in shards.led().filter(|shard| adopts && self.usage[usize::from(shard.0)].has_old_rules) {
-            drop(shards.submit(shard, &operations::adopt_rules()).await);
+            let is_from_0_4 = self.has_met_0_4 || self.usage[usize::from(shard.0)].is_from_0_4;
+            drop(shards.submit(shard, &operations::adopt_rules(is_from_0_4)).await);
         }
         let is_coarse = self.usage.iter().any(|usage| usage.slices >= FINE_SLICES_MAX);
         if is_coarse && !std::mem::replace(&mut self.has_warned_of_slices, true) {

@@ -545,6 +545,11 @@ pub trait RowSource {
     fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
         None
     }
+
+    /// Returns the data format that the file had before this program converted it, or still has.
+    fn first_format(&mut self) -> Option<u32> {
+        None
+    }
 }
 
 /// Finds rows of a checkpoint. They are the rows that [`RowSource::for_each`] visits, and are verified like those.

@@ -136,6 +136,32 @@ pub struct NewBatch {
     callbacks: BTreeMap<&'static str, NewTask>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     open: bool,
+    #[serde(rename = "whenFull", skip_serializing_if = "Option::is_none")]
+    when_full: Option<WhenFull>,
+    #[serde(rename = "onRedrive", skip_serializing_if = "Option::is_none")]
+    on_redrive: Option<OnRedrive>,
+}
+
+/// What a request does if a queue or its tenant has no room for a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum WhenFull {
+    /// The task waits for room.
+    Wait,
+    /// A batch is refused, and a redrive skips the task.
+    Refuse,
+}
+
+/// What a redrive in a batch does with the tasks and callbacks that have followed from the failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum OnRedrive {
+    /// They run again, and cancelled dependents start.
+    Repeat,
+    /// They keep their outcomes.
+    Keep,
 }
 
 impl NewBatch {
@@ -191,6 +217,19 @@ impl NewBatch {
     pub fn open(mut self) -> NewBatch {
         self.open = true;
         self
+    }
+
+    /// Sets whether its tasks wait for room. Default: that of the server's setting `defaults`.
+    #[must_use]
+    pub fn when_full(self, choice: WhenFull) -> NewBatch {
+        NewBatch { when_full: Some(choice), ..self }
+    }
+
+    /// Sets what a redrive repeats. Not for a child batch, which follows its parent. Default: as for
+    /// [`NewBatch::when_full`].
+    #[must_use]
+    pub fn on_redrive(self, choice: OnRedrive) -> NewBatch {
+        NewBatch { on_redrive: Some(choice), ..self }
     }
 }
 
@@ -284,7 +323,15 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `batch_sealed` if no tasks can be added.
     pub async fn add_to_batch(&self, id: &str, tasks: &[BatchTask]) -> Result<Batch, Error> {
-        self.add_part(id, &self.hooked(tasks.to_vec()).collect::<Vec<_>>()).await
+        self.add_part(id, &self.hooked(tasks.to_vec()).collect::<Vec<_>>(), None).await
+    }
+
+    /// Like [`Client::add_to_batch`], with the choice whether the tasks wait for room.
+    ///
+    /// # Errors
+    /// As for [`Client::add_to_batch`].
+    pub async fn add_to_batch_with(&self, id: &str, tasks: &[BatchTask], when_full: WhenFull) -> Result<Batch, Error> {
+        self.add_part(id, &self.hooked(tasks.to_vec()).collect::<Vec<_>>(), Some(when_full)).await
     }
 
     /// Adds any number of tasks to an open batch, in as many requests as they need.
@@ -293,13 +340,19 @@ impl Client {
     /// As for [`Client::add_to_batch`]. The tasks of earlier requests remain in the batch.
     pub async fn add_in_parts(&self, id: &str, tasks: impl IntoIterator<Item = BatchTask>) -> Result<(), Error> {
         for part in in_parts(self.hooked(tasks)) {
-            self.add_part(id, &part).await?;
+            self.add_part(id, &part, None).await?;
         }
         Ok(())
     }
 
-    async fn add_part(&self, id: &str, tasks: &[BatchTask]) -> Result<Batch, Error> {
-        let call = self.post(&batch_path(id, "/tasks"), body(&BTreeMap::from([("tasks", tasks)])), Repeat::Always)?;
+    async fn add_part(&self, id: &str, tasks: &[BatchTask], when_full: Option<WhenFull>) -> Result<Batch, Error> {
+        #[derive(Serialize)]
+        struct Part<'a> {
+            tasks: &'a [BatchTask],
+            #[serde(rename = "whenFull", skip_serializing_if = "Option::is_none")]
+            when_full: Option<WhenFull>,
+        }
+        let call = self.post(&batch_path(id, "/tasks"), body(&Part { tasks, when_full }), Repeat::Always)?;
         self.ask(&traced(call.keyed(), tasks)).await
     }
 

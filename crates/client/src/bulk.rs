@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::batches::batch_path;
+use crate::batches::{WhenFull, batch_path};
 use crate::client::Client;
 use crate::error::Error;
 use crate::filter::TaskFilter;
@@ -25,6 +25,8 @@ pub struct Bulk {
     is_dry_run: bool,
     rate_per_second: Option<u32>,
     saved_state: Option<SavedState>,
+    force: Option<bool>,
+    when_full: Option<WhenFull>,
 }
 
 impl Bulk {
@@ -46,6 +48,17 @@ impl Bulk {
     /// Makes a redrive or a retry keep or clear the saved state of its tasks. Default: keep.
     pub fn saved_state(self, choice: SavedState) -> Bulk {
         Bulk { saved_state: Some(choice), ..self }
+    }
+
+    /// Makes a redrive or a retry ignore or follow unique keys, ordering keys, the size of payloads and the state of
+    /// batches. Default: that of the server's setting `defaults`.
+    pub fn force(self, force: bool) -> Bulk {
+        Bulk { force: Some(force), ..self }
+    }
+
+    /// Makes a redrive or a retry wait for room in a full queue, or skip the task. Default: as for [`Bulk::force`].
+    pub fn when_full(self, choice: WhenFull) -> Bulk {
+        Bulk { when_full: Some(choice), ..self }
     }
 }
 
@@ -74,7 +87,8 @@ pub struct Operation {
     /// Why it has failed. Empty otherwise.
     #[serde(default)]
     pub error: String,
-    /// The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `payloadTooLarge` or `tooManyQueues`.
+    /// The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `full`,
+    /// `payloadTooLarge` or `tooManyQueues`.
     #[serde(default)]
     pub skipped_by: BTreeMap<String, u64>,
     /// The number of changed tasks that belong to a batch.
@@ -124,6 +138,10 @@ struct BulkRequest<'a> {
     confirm: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     saved_state: Option<SavedState>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    force: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    when_full: Option<WhenFull>,
 }
 
 /// These calls require an administrator's token. Those that start an operation return before it has ended.
@@ -214,8 +232,8 @@ impl Client {
         for (name, value) in bulk.filter.conditions()? {
             filter.entry(*name).or_default().push(value.as_str());
         }
-        let Bulk { is_dry_run: dry_run, rate_per_second, saved_state, .. } = *bulk;
-        let request = BulkRequest { filter, dry_run, rate_per_second, confirm, saved_state };
+        let Bulk { is_dry_run: dry_run, rate_per_second, saved_state, force, when_full, .. } = *bulk;
+        let request = BulkRequest { filter, dry_run, rate_per_second, confirm, saved_state, force, when_full };
         self.ask(&self.post(path, body(&request), Repeat::IfDefinite)?).await
     }
 }

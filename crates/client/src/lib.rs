@@ -91,7 +91,7 @@ pub use artifact::{Artifact, NewArtifact};
 pub use batch_details::{BatchCallback, BatchDetails, BatchHold, BatchState, NameOrNumber};
 pub use batch_lists::{BatchFilter, BatchMember};
 pub use batch_results::{BatchResult, DependencyDetails, ResultsOf};
-pub use batches::{Batch, BatchCounts, BatchTask, BatchTaskState, IfFailed, NewBatch};
+pub use batches::{Batch, BatchCounts, BatchTask, BatchTaskState, IfFailed, NewBatch, OnRedrive, WhenFull};
 pub use builder::Builder;
 pub use bulk::{Bulk, Operation, OperationHold, OperationState};
 pub use children::Children;

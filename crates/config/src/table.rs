@@ -208,6 +208,7 @@ static SSO_PARAMETERS: Rule = Rule {
     allowed: "name=value pairs separated by &, except those that the server sets, such as scope and state",
     fits: |text| sso::parameters(text).is_some(),
 };
+static DEFAULTS: Choices = Choices { known: &[("auto", "auto"), ("0.4", "0.4"), ("0.5", "0.5")], refused: &[] };
 static SSO_TOKEN: Choices = Choices { known: &[("id", "id"), ("access", "access")], refused: &[] };
 static CLUSTER_STATE: Choices = Choices { known: &[("new", "new"), ("existing", "existing")], refused: &[] };
 
@@ -468,8 +469,8 @@ pub static SECTIONS: &[Section] = sections! {
         Fixed "shards": Int(1, SHARDS_MAX as u64), Is("1"),
             "Number of shards. Each shard is a Raft group, and a queue belongs to one shard unless it is spread";
         Node "spreadQueues": Bool, Is("false"),
-            "Spread each new queue over all shards, unless its policy forbids it. A spread queue has no exact order \
-             and no limits on its numbers of tasks, and stays spread";
+            "Spread each new queue over all shards, unless its policy forbids it. A spread queue has no exact \
+             order. A limit on its tasks returns it to one shard";
         Node "shardThreads": Int(1, 256), Computed("number of CPU cores"),
             "Number of shards that can apply entries, write checkpoints and read rows at the same time";
         Node "storage.segmentBytes": Size(MIB, GIB), Is("64MiB"),
@@ -585,6 +586,9 @@ pub static SECTIONS: &[Section] = sections! {
         Cluster "history.maxEntries": Int(0, queue::history::ENTRIES_MAX as u64), Is("200"),
             "Maximum number of entries in the history of a task. Entries in the middle are dropped first. 0 disables \
              the history";
+        Node "defaults": Choice(&DEFAULTS), Is("auto"),
+            "Release whose defaults apply to edits, redrives, batches and schedules. auto is 0.4 for data that comes \
+             directly from 0.4.0 or earlier, and otherwise 0.5. Give all members the same value";
         Node "queue.maxDelay": Duration(HOUR, 36_500 * DAY), Is("3650d"), "Maximum delay of a task";
         Cluster "queue.retention.completed": Duration(MINUTE, 3650 * DAY), Is("1d"),
             "Time for which completed tasks are kept";

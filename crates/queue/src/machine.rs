@@ -117,6 +117,12 @@ impl QueueMachine {
         &self.store.ids().epochs
     }
 
+    /// Returns whether the data comes directly from version 0.4 or earlier. Until [`Op::AdoptRules`] has decided that
+    /// for all replicas, this one judges by its file.
+    pub fn is_from_0_4(&self) -> bool {
+        self.store.is_from_0_4()
+    }
+
     /// Returns the shard's parts of spread queues. [`Signal::Spread`] reports further ones.
     pub fn spread_parts(&self) -> impl Iterator<Item = &Arc<QueuePart>> {
         self.store.parts().all()
@@ -238,8 +244,9 @@ impl QueueMachine {
                 observers.batches.postpone_deletion(*by);
                 Ok(Outcome::Done)
             }
-            Op::AdoptRules => {
-                store.adopt_rules();
+            Op::AdoptRules { is_from_0_4 } => {
+                store.adopt_rules(*is_from_0_4);
+                observers.batches.from_0_4_before = store.end_of_0_4();
                 observers.batches.key_window = store.batch_key_window();
                 Ok(Outcome::Done)
             }
@@ -340,6 +347,7 @@ impl StateMachine for QueueMachine {
         features.restore(rows, store.ids())?;
         features.held.yield_to(features.bulk.awaited());
         features.observers.batches.key_window = store.batch_key_window();
+        features.observers.batches.from_0_4_before = store.end_of_0_4();
         Ok(QueueMachine {
             store,
             features,
@@ -483,7 +491,7 @@ impl StateMachine for QueueMachine {
 
     fn upgrading(&self, operation: &mut Vec<u8>) -> bool {
         if !self.store.has_adopted() {
-            codec::encode(&Op::AdoptRules, operation);
+            codec::encode(&Op::AdoptRules { is_from_0_4: self.is_from_0_4() }, operation);
         }
         !self.store.has_adopted()
     }

@@ -110,7 +110,7 @@ impl References<'_> {
             | Op::Configure(_)
             | Op::Conserve(_)
             | Op::AllowPaging { .. }
-            | Op::AdoptRules
+            | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)
             | Op::PostponeDeletion(_)

@@ -824,6 +824,7 @@ impl World {
                     rate: 100,
                     dry_run: *flags >= 14,
                     clears_saved: readmits && is_set(8),
+                    waits_for_room: !is_set(2),
                     is_checked: self.is_upgraded,
                 };
                 let mut id = BulkId::default();
@@ -959,6 +960,7 @@ impl World {
                     parent,
                     ..AddTasks::default()
                 };
+                add.keeps_runs = self.is_upgraded && is_new && parent.is_none() && self.steps.is_multiple_of(3);
                 if let Some(parent) = parent.filter(|_| self.is_upgraded) {
                     // Some requests come from the first run of a task that has run again.
                     let run = self.part(parent.batch, parent.number).filter(|_| *sealed).map_or(0, |part| part.run);
@@ -1414,7 +1416,7 @@ fn run_half(half: u8) {
                 world.apply(&Op::Batch(BatchOp::AdoptReruns), false)?;
             }
             if place == upgrade.saturating_mul(2) {
-                world.apply(&Op::AdoptRules, false)?;
+                world.apply(&Op::AdoptRules { is_from_0_4: false }, false)?;
             }
             world.run(step, *joined)?;
         }

@@ -24,11 +24,10 @@ use observe::traces::Traces;
 use queue::QueueMachine;
 use queue::admission::Footprint;
 use service::claim::give_back;
-use service::epochs::Epochs;
+use service::defaults::DefaultsChoice;
 use service::room::Rooms;
-use service::shards::Shards;
+use service::shards::{Knowledge, Shards};
 use service::shared_state::SharedState;
-use service::spread::SpreadQueues;
 use service::webhooks::Webhooks;
 use tokio::sync::Semaphore;
 use transport::{Listener, Threads};
@@ -93,12 +92,12 @@ impl Server {
         let metrics = Arc::new(Metrics::new(settings.metrics_commands_max, settings.metrics_by_tenant));
         let mut observers: Vec<Arc<dyn Observer>> =
             vec![signals.clone(), feed.clone(), webhooks.clone(), traces.clone(), recent.clone(), metrics.clone()];
-        let epochs = Arc::new(Epochs::default());
-        let spread = Arc::new(SpreadQueues::default());
+        let defaults = Arc::new(DefaultsChoice::new(settings.has_defaults_of_0_4));
+        let knowledge = Knowledge { epochs: Arc::default(), spread: Arc::default(), defaults };
         if settings.node.shards > 1 {
-            observers.push(spread.clone());
+            observers.push(knowledge.spread.clone());
         }
-        let hooks = hooks(&settings, epochs.clone(), spread.clone(), observers);
+        let hooks = hooks(&settings, knowledge.clone(), observers);
         let mut options = cluster::StartOptions::default();
         options.scrub_interval = settings.scrub_interval;
         options.shard_threads = settings.shard_threads;
@@ -111,7 +110,7 @@ impl Server {
         let policy = PolicyWatch::new(settings.policy, metrics.clone());
         let (live, sampler) = Live::new(handle.clone(), recent, recorder, policy);
         let shared = Arc::new(SharedState {
-            shards: Shards::new(handle.clone(), &settings.node, epochs, spread),
+            shards: Shards::new(handle.clone(), &settings.node, knowledge),
             settings: settings.clone(),
             webhooks,
             waiting: Arc::default(),
@@ -278,12 +277,7 @@ fn bind_socket(listener: &mut Listener<Protocols>, data: &Data) -> Option<LocalS
 }
 
 /// Returns what the node calls on the thread of the shards.
-fn hooks(
-    settings: &Settings,
-    epochs: Arc<Epochs>,
-    spread: Arc<SpreadQueues>,
-    observers: Vec<Arc<dyn Observer>>,
-) -> Hooks<QueueMachine> {
+fn hooks(settings: &Settings, knowledge: Knowledge, observers: Vec<Arc<dyn Observer>>) -> Hooks<QueueMachine> {
     let Settings { policy, limits, .. } = *settings;
     let payload_bytes = (limits.payload_cache_bytes / usize::from(settings.node.shards)) as u64;
     let batch_bytes = limits.memory_budget.map_or(0, |budget| config::batch_bytes(budget, settings.node.shards.into()));
@@ -308,8 +302,7 @@ fn hooks(
             machine.limit_payload_memory(payload_bytes);
             machine.limit_resident(resident_bytes);
             machine.limit_saves(save_max);
-            epochs.set(machine);
-            spread.set(machine);
+            knowledge.load(machine);
         }),
         observe: Box::new(move |signals| observers.iter().for_each(|observer| observer.observe(signals))),
         undelivered: Box::new(|reply| match reply {

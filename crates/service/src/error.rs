@@ -209,7 +209,7 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             let detail = "this node does not know the current shards of the queue yet; retry the request";
             Problem::new(Code::Overloaded, detail).retry_after(1000)
         }
-        Rejection::IsSpread => Problem::new(Code::PolicyInvalid, "a spread queue cannot have this policy"),
+        Rejection::IsSpread => *unavailable(Unavailable::Upgrading),
         Rejection::TooManySpread => {
             let detail = format!("the cluster has spread {SPREAD_QUEUES_MAX} queues, which is the limit; omit spread");
             Problem::new(Code::PolicyInvalid, detail).field("spread")

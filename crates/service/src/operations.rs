@@ -446,8 +446,8 @@ pub fn conserve(begins: bool) -> Proposal<'static, ()> {
 }
 
 /// Makes a shard follow the rules of this version.
-pub fn adopt_rules() -> Proposal<'static, ()> {
-    Proposal::new(Op::AdoptRules, done)
+pub fn adopt_rules(is_from_0_4: bool) -> Proposal<'static, ()> {
+    Proposal::new(Op::AdoptRules { is_from_0_4 }, done)
 }
 
 /// Lets the replicas of a shard keep a backlog on disk.

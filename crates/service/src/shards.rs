@@ -13,6 +13,7 @@ use queue::search::Filter;
 use queue::{Outcome, QueueMachine, Rejection, TaskId, codec};
 
 use crate::admission::{Admission, Refusal};
+use crate::defaults::{Defaults, DefaultsChoice};
 use crate::epochs::Epochs;
 use crate::error::{LegacyErrorText, task_not_found, unavailable};
 use crate::operations::Proposal;
@@ -34,20 +35,45 @@ pub struct Shards {
     lane: Option<LaneId>,
     epochs: Arc<Epochs>,
     spread: Arc<SpreadQueues>,
+    defaults: Arc<DefaultsChoice>,
     admission: Admission,
     clock: Clock,
     propose_timeout: Millis,
 }
 
+/// What a node knows about its shards without a query.
+#[derive(Clone)]
+pub struct Knowledge {
+    /// The incarnations in task ids.
+    pub epochs: Arc<Epochs>,
+    /// The spread queues.
+    pub spread: Arc<SpreadQueues>,
+    /// The defaults of requests.
+    pub defaults: Arc<DefaultsChoice>,
+}
+
+impl Knowledge {
+    /// Replaces what is known about a shard whose state was loaded or replaced.
+    pub fn load(&self, machine: &QueueMachine) {
+        self.epochs.set(machine);
+        self.spread.set(machine);
+        if machine.shard() == ShardId(0) {
+            self.defaults.set_origin(machine.is_from_0_4());
+        }
+    }
+}
+
 impl Shards {
     /// Returns the shards of `node`, which was started with `config`.
-    pub fn new(node: Node, config: &NodeConfig, epochs: Arc<Epochs>, spread: Arc<SpreadQueues>) -> Shards {
+    pub fn new(node: Node, config: &NodeConfig, knowledge: Knowledge) -> Shards {
+        let Knowledge { epochs, spread, defaults } = knowledge;
         Shards {
             admission: Admission::new(node.clone()),
             node,
             lane: None,
             epochs,
             spread,
+            defaults,
             clock: config.clock.clone(),
             propose_timeout: config.propose_timeout,
         }
@@ -124,6 +150,16 @@ impl Shards {
 
     pub(crate) fn spread_queues(&self) -> &SpreadQueues {
         &self.spread
+    }
+
+    /// Returns what requests mean without the fields whose defaults depend on the release.
+    pub(crate) fn defaults(&self) -> Defaults {
+        self.defaults.get()
+    }
+
+    /// Returns what chooses those defaults.
+    pub fn defaults_choice(&self) -> &DefaultsChoice {
+        &self.defaults
     }
 
     /// Returns whether `id` can be the id of a task of this cluster.

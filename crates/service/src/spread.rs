@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use base::ShardId;
 use observe::Observer;
 use parking_lot::RwLock;
-use queue::spread::{QueuePart, SPREAD_QUEUES_MAX, Spread};
+use queue::spread::{QueuePart, SPREAD_QUEUES_MAX, SessionMarks, Spread};
 use queue::{QueueMachine, Signal};
 use tokio::sync::Notify;
 
@@ -61,7 +61,8 @@ impl Observer for SpreadQueues {
             if let Signal::Spread(part) = signal {
                 let mut tenants = self.tenants.write();
                 add(&mut tenants, part);
-                if part.is_home() && tenants.values().map(BTreeMap::len).sum::<usize>() >= SPREAD_QUEUES_MAX {
+                let is_new = part.is_home() && part.spread.moves == 0;
+                if is_new && tenants.values().map(BTreeMap::len).sum::<usize>() >= SPREAD_QUEUES_MAX {
                     let text = "queues are spread, which is the limit; each further queue stays in one shard";
                     tracing::warn!(event = "queue.spread_limit", "{SPREAD_QUEUES_MAX} {text}");
                 }
@@ -75,7 +76,8 @@ fn add(tenants: &mut BTreeMap<Arc<str>, OfTenant>, part: &Arc<QueuePart>) {
     let queue = tenants.entry(part.tenant.clone()).or_default().entry(part.command.clone());
     let queue = queue.or_insert_with(|| SpreadQueue::new(vec![None; part.spread.shards.into()]));
     // A signal can arrive after a snapshot has replaced the state that gave it.
-    if !queue.parts.iter().flatten().any(|known| (known.shard, known.spread) == (part.shard, part.spread)) {
+    let covers = |known: &Arc<QueuePart>| known.spread == part.spread || known.spread.moves > part.spread.moves;
+    if !queue.parts.iter().flatten().any(|known| known.shard == part.shard && covers(known)) {
         *queue = queue.with(part.shard, Some(part));
     }
 }
@@ -84,7 +86,7 @@ fn add(tenants: &mut BTreeMap<Arc<str>, OfTenant>, part: &Arc<QueuePart>) {
 pub(crate) struct SpreadQueue {
     /// By shard.
     parts: Vec<Option<Arc<QueuePart>>>,
-    /// Set as soon as every shard has its part, and with it the policy. Until then, new tasks go to the home.
+    /// Set while all shards agree on it, and so have the policy. Otherwise new tasks go to the home.
     pub(crate) spread: Option<Spread>,
     /// By shard, the number of tasks that claims of this node are about to take.
     reserved: Vec<AtomicU64>,
@@ -107,6 +109,11 @@ impl SpreadQueue {
     fn with(&self, shard: ShardId, part: Option<&Arc<QueuePart>>) -> Arc<SpreadQueue> {
         let parts = (0..).zip(&self.parts).map(|(number, known)| if number == shard.0 { part } else { known.as_ref() });
         SpreadQueue::new(parts.map(Option::<&_>::cloned).collect())
+    }
+
+    /// Returns [`QueuePart::earlier`] of a shard.
+    pub(crate) fn earlier(&self, shard: ShardId) -> SessionMarks {
+        self.parts[usize::from(shard.0)].as_ref().map(|part| part.earlier).unwrap_or_default()
     }
 
     /// Returns the shard for the next tasks that any shard may create.

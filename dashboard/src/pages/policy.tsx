@@ -112,7 +112,7 @@ const GROUPS: readonly { title: string; rules: readonly Rule[] }[] = [
     rules: [
       rule("spread", "Spread over all shards", "spread", "flag", {
         options: ["true", "false"],
-        hint: "Ends the exact order, and cannot be undone",
+        hint: "Ends the exact order. A limit returns the queue to one shard",
       }),
     ],
   },

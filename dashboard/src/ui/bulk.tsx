@@ -239,6 +239,7 @@ const SKIP_REASONS: Record<string, string> = {
   stateChanged: "the task has changed meanwhile",
   uniqueKey: "another task holds the unique key",
   batch: "the batch is cancelled, or has skipped or replaced the task",
+  full: "the queue or the tenant is full",
   payloadTooLarge: "the payload is too large for the queue",
   tooManyQueues: "the deleted queue cannot be created again",
 };

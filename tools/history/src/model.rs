@@ -162,7 +162,7 @@ impl<'a> Model<'a> {
                 Ok(Outcome::Configured)
             }
             Op::PostponeDeletion(by) => Ok(self.postpone_deletion(by.0)),
-            Op::AdoptRules => {
+            Op::AdoptRules { .. } => {
                 self.has_adopted = true;
                 Ok(Outcome::Done)
             }

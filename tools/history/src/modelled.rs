@@ -110,10 +110,11 @@ pub const NO_TIME: ScheduleTime = ScheduleTime(0);
 pub(crate) fn modelled_options(options: Option<&TaskMetadata>) -> TaskMetadata {
     let Some(all) = options.cloned() else { return TaskMetadata::default() };
     let batch = all.batch.map(|part| {
-        let BatchPart { id, number, run, revision, waits_for_room, .. } = *part;
-        Box::new(BatchPart { id, number, run, revision, waits_for_room, ..BatchPart::default() })
+        let BatchPart { id, number, run, revision, waits_for_room, is_detached, .. } = *part;
+        Box::new(BatchPart { id, number, run, revision, waits_for_room, is_detached, ..BatchPart::default() })
     });
     TaskMetadata {
+        absent_after_moves: None,
         trace_parent: None,
         trace_state: None,
         dead_letter_topic: None,

@@ -229,7 +229,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
     matches!(
         op,
         Op::Configure(_)
-            | Op::AdoptRules
+            | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)
             | Op::PostponeDeletion(_)

@@ -326,6 +326,7 @@ impl World {
             }
         });
         let mut request = AddTasks { tasks: tasks.collect(), ..request };
+        request.keeps_runs = is_new && request.parent.is_none() && count.is_multiple_of(3) && self.is_upgraded();
         if let Some(run) = run {
             reruns::identify_children(&mut request, run, self.rng.next_u64());
         }

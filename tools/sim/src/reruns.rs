@@ -12,7 +12,8 @@ use queue::op::Create;
 use queue::{TaskId, TaskView};
 
 /// Identifies the children in the request of a task in its `run`. Tasks at the same place have the same key, so a
-/// longer request extends a shorter one. `choice` selects one of two attempts, and the keys that the client has sent.
+/// longer request extends a shorter one. `choice` selects one of two attempts, the keys that the client has sent, the
+/// saved state, and the place of the first task.
 pub fn identify_children(request: &mut AddTasks<'_>, run: u32, choice: u64) {
     let Some(parent) = request.parent else { return };
     let adder = mix_all(&[key_of(&parent.batch) as u64, parent.number.into(), run.into(), request.is_new.into()]);
@@ -22,9 +23,11 @@ pub fn identify_children(request: &mut AddTasks<'_>, run: u32, choice: u64) {
     };
     let sizes = request.tasks.iter().filter(|new| new.when.is_none()).map(|new| new.bytes() as u64);
     let contents: Vec<u64> = sizes.collect();
-    let content = mix_all(&[contents.len() as u64, contents.iter().sum::<u64>()]);
+    let saved = [None, Some(0), Some(0), Some(1), Some(2)][(mix(choice) % 5) as usize];
+    let first = mix(mix(choice)) % 3 / 2;
+    let content = mix_all(&[first, contents.len() as u64, contents.iter().sum::<u64>()]);
     request.body = digest(0, content);
-    let mut recognition = Recognition { run, ..Recognition::default() };
+    let mut recognition = Recognition { run, saved, ..Recognition::default() };
     let (attempt, form) = (choice % 2, choice / 2 % 4);
     // In the first form only the key of the request counts, which version 0.4 may have recorded.
     if form > 0 {
@@ -35,7 +38,7 @@ pub fn identify_children(request: &mut AddTasks<'_>, run: u32, choice: u64) {
             _ => ChildMatch::Content { frame: digest(6, 0), whole: Identity { key: request.body, content } },
         };
         recognition.attempt = attempt;
-        recognition.tasks = (0_u64..).zip(contents).map(identity).collect();
+        recognition.tasks = (first..).zip(contents).map(identity).collect();
         if form == 1 && !request.is_new {
             recognition.unnumbered = (0..recognition.tasks.len() as u32).collect();
         }

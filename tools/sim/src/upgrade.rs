@@ -24,7 +24,7 @@ impl World {
     /// Gives a shard the rules of version 0.6.
     pub(crate) fn adopt_rules(&mut self, n: usize, shard: ShardId) {
         if self.is_upgraded() && self.process(n).machine(shard).is_some_and(|machine| usage(machine).has_old_rules) {
-            self.propose_op(n, shard, &Op::AdoptRules);
+            self.propose_op(n, shard, &Op::AdoptRules { is_from_0_4: false });
         }
     }
 

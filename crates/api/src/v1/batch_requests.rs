@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 
 use crate::json::{Int, Text};
 use crate::v1::limits::{BATCH_TASKS_MAX, NAME_BYTES_MAX};
-use crate::v1::requests::CallbackTask;
+use crate::v1::requests::{CallbackTask, OnRedrive, WhenFull};
 use crate::v1::task::Labels;
 use crate::{json_enum, json_object};
 
@@ -79,6 +79,12 @@ json_object! {
         callbacks: &'a RawValue = "callbacks",
         /// Whether tasks can be added later.
         open: bool = "open",
+        /// Whether tasks `wait` for room in a full queue, or the request is refused.
+        #[schemars(with = "Option<WhenFull>")]
+        when_full: Text<'a> = "whenFull",
+        /// Whether a redrive will `repeat` what has followed from the failure, or `keep` it. Child batches inherit it.
+        #[schemars(with = "Option<OnRedrive>")]
+        on_redrive: Text<'a> = "onRedrive",
         ..unknown
     }
 }
@@ -109,6 +115,9 @@ json_object! {
         tasks: Vec<&'a RawValue> = "tasks",
         /// Whether no tasks can be added later.
         seal: bool = "seal",
+        /// Whether tasks `wait` for room in a full queue, or the request is refused.
+        #[schemars(with = "Option<WhenFull>")]
+        when_full: Text<'a> = "whenFull",
         ..unknown
     }
 }
@@ -132,6 +141,9 @@ json_object! {
         /// Identifies the child batch. A later request with this key adds the tasks that it lacks.
         #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
         batch_key: Text<'a> = "batchKey",
+        /// Whether tasks `wait` for room in a full queue, or the request is refused.
+        #[schemars(with = "Option<WhenFull>")]
+        when_full: Text<'a> = "whenFull",
         ..unknown
     }
 }

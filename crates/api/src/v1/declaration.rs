@@ -50,6 +50,8 @@ json_object! {
         /// No run is earlier. The interval of a new schedule counts from this time.
         #[schemars(with = "Option<Time>")]
         start_at: Text<'a> = "startAt",
+        /// `false` lets the interval count from the Unix epoch despite `startAt`.
+        counts_from_start: bool = "countsFromStart",
         /// No run is later.
         #[schemars(with = "Option<Time>")]
         end_at: Text<'a> = "endAt",
@@ -73,6 +75,7 @@ impl<'a> DeclaredSchedule<'a> {
             overlap: self.overlap.clone(),
             batch: self.batch,
             start_at: self.start_at.clone(),
+            counts_from_start: self.counts_from_start,
             end_at: self.end_at.clone(),
             task: self.task,
             unknown: self.unknown.clone(),

@@ -33,9 +33,9 @@ pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardStorage, ShardUsage, StorageQu
 pub use requests::{
     ArtifactBody, CallbackTask, CancelBody, ClaimBatchBody, ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody,
     CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, LogBody, MissedRuns,
-    NackBody, NoBody, OverlappingRuns, PauseBody, RedriveAttempts, RedriveBody, ReleaseBody, RenewBody,
+    NackBody, NoBody, OnRedrive, OverlappingRuns, PauseBody, RedriveAttempts, RedriveBody, ReleaseBody, RenewBody,
     ResultBatchBody, ResultBody, ResultItem, SaveBody, SavedStateChoice, ScheduleBody, ScheduledTask, SignInBody,
-    SsoFinishBody, SsoStartBody, SubscribeBody,
+    SsoFinishBody, SsoStartBody, SubscribeBody, WhenFull,
 };
 pub use topic::{
     Limits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention, WholePolicy,

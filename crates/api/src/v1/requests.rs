@@ -294,6 +294,8 @@ json_object! {
         /// Whether to `keep` or `clear` the saved state. By default, it is cleared if the payload changes.
         #[schemars(with = "Option<SavedStateChoice>")]
         saved_state: Text<'a> = "savedState",
+        /// Whether to ignore unique keys, ordering keys, the size of the payload and the state of the batch.
+        force: bool = "force",
         ..unknown
     }
 }
@@ -400,6 +402,8 @@ json_object! {
         /// No run is earlier. The interval of a new schedule counts from this time.
         #[schemars(with = "Option<Time>")]
         start_at: Text<'a> = "startAt",
+        /// `false` lets the interval count from the Unix epoch despite `startAt`.
+        counts_from_start: bool = "countsFromStart",
         /// No run is later.
         #[schemars(with = "Option<Time>")]
         end_at: Text<'a> = "endAt",
@@ -520,6 +524,26 @@ json_enum! {
         Keep = "keep",
         /// All steps run again.
         Clear = "clear",
+    }
+}
+
+json_enum! {
+    /// What a request does if a queue or its tenant has no room for a task.
+    pub enum WhenFull {
+        /// The task waits for room.
+        Wait = "wait",
+        /// A batch gets 429, and a redrive skips the task.
+        Refuse = "refuse",
+    }
+}
+
+json_enum! {
+    /// What a redrive in a batch does with the tasks and callbacks that have followed from the failure.
+    pub enum OnRedrive {
+        /// They run again, and cancelled dependents start.
+        Repeat = "repeat",
+        /// They keep their outcomes.
+        Keep = "keep",
     }
 }
 

@@ -70,8 +70,8 @@ pub struct WholePolicy {
     /// The fields that the Rust SDK has released as a type, which cannot grow.
     #[serde(flatten)]
     pub rules: TopicPolicy,
-    /// `true` spreads the queue over all shards, which cannot be undone. Its order is then approximate, and its only
-    /// limit can be `maxPayloadBytes`. `false` keeps a new queue in one shard despite the setting `spreadQueues`.
+    /// `true` spreads the queue over all shards, and makes its order approximate. `false` and every limit except
+    /// `maxPayloadBytes` return it to one shard, or keep it there despite the setting `spreadQueues`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<bool>,
 }

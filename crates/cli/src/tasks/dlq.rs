@@ -77,6 +77,13 @@ pub(crate) struct RedriveOptions {
     /// Keep or clear the saved steps. Default: keep.
     #[arg(long, value_name = "CHOICE", value_parser = ["keep", "clear"])]
     saved_state: Option<String>,
+    /// Ignore unique keys, ordering keys, the size of payloads and the state of batches.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true)]
+    force: Option<bool>,
+    /// Wait for room in a full queue, or refuse and so skip the task.
+    #[arg(long, value_name = "CHOICE", value_parser = ["wait", "refuse"])]
+    when_full: Option<String>,
     /// Reset or keep the number of attempts. A delayed task always keeps it.
     #[arg(long, value_enum, default_value_t = Attempts::Reset)]
     attempts: Attempts,
@@ -103,6 +110,8 @@ impl RedriveOptions {
         let more = [
             ("states", if self.states.is_empty() { Value::Null } else { states.collect() }),
             ("savedState", self.saved_state.as_deref().into()),
+            ("force", self.force.into()),
+            ("whenFull", self.when_full.as_deref().into()),
             ("attempts", attempts.into()),
             ("priority", self.priority.map_or(Value::Null, Value::from)),
             ("delaySeconds", self.delay.map_or(Value::Null, |delay| seconds(delay).into())),

@@ -197,6 +197,7 @@ fn notes(operation: &Operation<String>) -> Vec<String> {
             "stateChanged" => "their state has changed meanwhile",
             "uniqueKey" => "another task holds their unique key",
             "batch" => "their batch is cancelled, or has continued without them",
+            "full" => "their queue or their tenant had no room",
             "payloadTooLarge" => "their payload exceeds the limit of their queue",
             "tooManyQueues" => "their queue was deleted, and the shard has its maximum number of queues",
             other => other,

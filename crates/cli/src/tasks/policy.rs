@@ -147,8 +147,7 @@ pub(crate) struct SetArgs {
     /// Time that idempotency keys remain bound, at least 1m.
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration)]
     idempotency_window: Option<Duration>,
-    /// Spread the queue over all shards, without exact order. This cannot be undone. `false` keeps a new queue in one
-    /// shard.
+    /// Spread the queue over all shards, without exact order. `false` or a limit returns it to one shard.
     #[arg(long, value_name = "true|false", hide_possible_values = true)]
     spread: Option<bool>,
     #[command(flatten)]

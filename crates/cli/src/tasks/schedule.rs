@@ -96,6 +96,9 @@ pub(crate) struct SetArgs {
     /// Time before which the schedule does not run: RFC 3339, or a date such as 2027-02-01 for its 00:00 in UTC.
     #[arg(long, value_name = "TIME", value_parser = time)]
     start_at: Option<SystemTime>,
+    /// Whether --every counts from --start-at, or from 1970.
+    #[arg(long, value_name = "true|false", hide_possible_values = true)]
+    counts_from_start: Option<bool>,
     /// Time after which the schedule does not run, in the same forms.
     #[arg(long, value_name = "TIME", value_parser = time)]
     end_at: Option<SystemTime>,
@@ -172,6 +175,7 @@ async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
         schedule = schedule.batch();
     }
     let schedule = args.start_at.into_iter().fold(schedule, NewSchedule::start_at);
+    let schedule = args.counts_from_start.into_iter().fold(schedule, NewSchedule::counts_from_start);
     let schedule = args.end_at.into_iter().fold(schedule, NewSchedule::end_at);
     let missed = match args.missed {
         MissedRuns::Once => Missed::Once,

@@ -133,6 +133,11 @@ fn start(data: &Path) -> (Codeq, String) {
     (server, addr)
 }
 
+fn succeed(args: &[&str]) {
+    let end = run(args, &[]);
+    assert_eq!(end.status, Some(0), "{args:?}: {}", end.output);
+}
+
 fn stop(server: Codeq) {
     let end = server.stop(Signal::SIGTERM);
     assert_eq!(end.status, Some(0), "{}", end.output);
@@ -183,6 +188,33 @@ fn check_directory(format: &str) {
     stop(server);
 }
 
+/// Goal: data and backups that come directly from 0.4.0 or earlier keep the defaults of that version, also after the
+/// conversion and in a backup of this version.
+#[test]
+fn the_origin_of_the_data_chooses_the_defaults() {
+    for format in FORMATS {
+        let (folder, _) = unpack(format);
+        let path = |name: &str| folder.path().join(name).display().to_string();
+        let restore = |backup: &str, to: &str| {
+            succeed(&["snapshot", "restore", &path(backup), "--data-dir", &path(to), "--node-id", "node-a"]);
+        };
+        restore("backup.tar", "restored");
+        for (round, data) in ["restored", "data", "data", "again"].into_iter().enumerate() {
+            let (server, addr) = start(&folder.path().join(data));
+            let (queue, name) = ("origin", &format!("round-{round}"));
+            let start = ["--every", "1d", "--start-at", "2100-01-01T14:00:00Z", "--endpoints", &addr];
+            succeed(&[&["schedule", "set", queue, name][..], &start].concat());
+            let schedule = ask(&addr, &format!("/v1/codeq/schedules/{queue}/{name}"), None).json();
+            assert_eq!(schedule["countsFromStart"] == true, format >= "4", "format {format}, round {round}");
+            if round == 2 {
+                succeed(&["snapshot", "save", &path("new.tar"), "--endpoints", &addr]);
+                restore("new.tar", "again");
+            }
+            stop(server);
+        }
+    }
+}
+
 /// Goal: the batches of each format that has some run to their end, and each task receives the results that it depends
 /// on.
 #[test]
@@ -230,13 +262,8 @@ fn a_backup_of_each_format_is_restored() {
 fn check_backup(format: &str) {
     let (folder, expected) = unpack(format);
     let path = |name: &str| folder.path().join(name).display().to_string();
-    for args in [
-        &["snapshot", "verify", &path("backup.tar")][..],
-        &["snapshot", "restore", &path("backup.tar"), "--data-dir", &path("restored"), "--node-id", "node-a"],
-    ] {
-        let end = run(args, &[]);
-        assert_eq!(end.status, Some(0), "{args:?}: {}", end.output);
-    }
+    succeed(&["snapshot", "verify", &path("backup.tar")]);
+    succeed(&["snapshot", "restore", &path("backup.tar"), "--data-dir", &path("restored"), "--node-id", "node-a"]);
     let (server, addr) = start(Path::new(&path("restored")));
     let by_id = |tasks: &Value| -> BTreeMap<String, Value> {
         let tasks = tasks.as_array().expect("a list").iter().cloned();

@@ -152,6 +152,16 @@ impl Client {
         self.ask(&self.post(&path, body, Repeat::IfDefinite)?).await
     }
 
+    /// Like [`Client::redrive`]. `force` says whether to ignore unique keys, ordering keys, the size of the payload and
+    /// the state of the batch.
+    ///
+    /// # Errors
+    /// As for [`Client::redrive`].
+    pub async fn redrive_forced(&self, id: &str, force: bool) -> Result<Task, Error> {
+        let path = format!("/v1/codeq/tasks/{}/redrive", path_segment(id));
+        self.ask(&self.post(&path, body(&serde_json::json!({"force": force})), Repeat::IfDefinite)?).await
+    }
+
     /// Changes a task that is ready, delayed or dead.
     ///
     /// # Errors

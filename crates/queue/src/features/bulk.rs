@@ -152,7 +152,7 @@ impl BulkOperations {
     pub(crate) fn refusal(&self, bytes: &[u8], hold_of: impl Fn(TaskKey) -> Option<Hold>) -> Option<Rejection> {
         let step = codec::decode_step_with_notes(bytes)?;
         let operation = &self.all[&self.find(step.tenant, &step.id).ok()?];
-        let Ok(Op::Readmit(first)) = codec::decode(step.items.first()?) else { return None };
+        let Ok(Op::Readmit(first) | Op::Redrive(first)) = codec::decode(step.items.first()?) else { return None };
         operation.held_by().contains(&hold_of(first.task)?).then_some(Rejection::OperationState)
     }
 
@@ -257,7 +257,9 @@ fn apply_items<'a>(step: &BulkStep<'a>, tasks: &mut TaskControl<'_, impl TaskObs
             _ if item.is_empty() && !step.notes.is_empty() => Ok(()),
             Err(_) => Err(STATE_CHANGED),
             Ok(op) => match (tasks.change(&op), &op) {
-                (Err(rejection), Op::Readmit(redrive)) if limit_of(rejection).is_some() => {
+                (Err(rejection), Op::Readmit(redrive) | Op::Redrive(redrive))
+                    if limit_of(rejection).is_some() && !note.cursor.is_empty() =>
+                {
                     applied.details.held_by.extend(tasks.hold_of(redrive.task));
                     applied.rest = Some(note.cursor);
                     break;
@@ -285,6 +287,7 @@ fn skip_reason(rejection: Rejection) -> &'static str {
         Rejection::KeyConflict { .. } => "uniqueKey",
         Rejection::PayloadTooLarge { .. } => "payloadTooLarge",
         Rejection::TooManyQueues => "tooManyQueues",
+        _ if limit_of(rejection).is_some() => "full",
         _ => STATE_CHANGED,
     }
 }

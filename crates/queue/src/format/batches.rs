@@ -139,6 +139,7 @@ impl Recognition {
                 whole.encode(bytes);
             }
         }
+        self.saved.iter().for_each(|saved| bytes.put_u64(*saved));
     }
 
     fn decode(r: &mut Reader<'_>) -> Result<Recognition, Malformed> {
@@ -154,6 +155,7 @@ impl Recognition {
                 2 => Some(ChildMatch::Content { frame: r.array()?, whole: Identity::decode(r)? }),
                 _ => return Err(Malformed),
             },
+            saved: if r.is_empty() { None } else { Some(r.u64()?) },
         })
     }
 }
@@ -241,6 +243,8 @@ const HELD: u8 = 10;
 const WITHDRAW: u8 = 11;
 const RERUN: u8 = 12;
 const SKIP: u8 = 13;
+/// Like [`ADD_EXTENDED`], with [`AddTasks::keeps_runs`].
+const ADD_KEEPING_RUNS: u8 = 14;
 
 fn put_part(part: &NewPart<'_>, bytes: &mut Vec<u8>) {
     bytes.put_bytes(part.name.as_bytes());
@@ -264,10 +268,23 @@ fn part<'a>(r: &mut Reader<'a>) -> Result<NewPart<'a>, Malformed> {
 
 impl<'a> AddTasks<'a> {
     fn encode(&self, bytes: &mut Vec<u8>) {
-        let AddTasks { tenant, id, is_new, absent_at, key, body, is_sealed, tasks, description, parent, recognition } =
-            self;
+        let AddTasks {
+            tenant,
+            id,
+            is_new,
+            absent_at,
+            key,
+            body,
+            is_sealed,
+            tasks,
+            description,
+            keeps_runs,
+            parent,
+            recognition,
+        } = self;
         let kind = match (self.is_extended(), *absent_at) {
             _ if recognition.is_some() => ADD_CHILDREN,
+            _ if *keeps_runs => ADD_KEEPING_RUNS,
             (true, _) => ADD_EXTENDED,
             (false, Index(0)) => ADD,
             (false, _) => ADD_IF_ABSENT,
@@ -304,6 +321,7 @@ impl<'a> AddTasks<'a> {
             is_sealed: flag(r)?,
             tasks: list(r, part)?,
             absent_at: Index(if kind == ADD { 0 } else { r.varint()? }),
+            keeps_runs: kind == ADD_KEEPING_RUNS,
             ..AddTasks::default()
         };
         if kind >= ADD_EXTENDED {
@@ -379,14 +397,17 @@ impl<'a> BatchOp<'a> {
     /// Reads only the tenant of an operation. Those of the server have none.
     pub(crate) fn tenant(r: &mut Reader<'a>) -> Option<&'a str> {
         match r.u8().ok()? {
-            ADD | ADD_IF_ABSENT | ADD_EXTENDED | ADD_CHILDREN | CANCEL | RERUN | SKIP => r.text().ok(),
+            ADD | ADD_IF_ABSENT | ADD_EXTENDED | ADD_CHILDREN | ADD_KEEPING_RUNS => r.text().ok(),
+            CANCEL | RERUN | SKIP => r.text().ok(),
             _ => None,
         }
     }
 
     pub(crate) fn decode(r: &mut Reader<'a>) -> Result<BatchOp<'a>, Malformed> {
         Ok(match r.u8()? {
-            kind @ (ADD | ADD_IF_ABSENT | ADD_EXTENDED | ADD_CHILDREN) => BatchOp::Add(AddTasks::decode(kind, r)?),
+            kind @ (ADD | ADD_IF_ABSENT | ADD_EXTENDED | ADD_CHILDREN | ADD_KEEPING_RUNS) => {
+                BatchOp::Add(AddTasks::decode(kind, r)?)
+            }
             CANCEL => BatchOp::Cancel { tenant: r.text()?, id: r.array()? },
             REPORT => BatchOp::Report(Report::decode(r)?),
             ADOPT => BatchOp::Adopt,

@@ -5,7 +5,7 @@ use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, ScheduleTime};
 
 use crate::format::attempt::{WITH_ARTIFACTS, WITH_DETAILS, ends_attempt, lease, put_end, put_lease, read_end};
-use crate::format::batches::list;
+use crate::format::batches::{has_marker, list};
 use crate::format::bulk::{put_start, put_step, start, step, step_with_notes};
 use crate::format::create::{CREATE, CREATE_WITH_OPTIONS, encode_creation, put_ready_at, read_creation, ready_at};
 use crate::format::fields::{flag, millis, put_millis};
@@ -251,7 +251,10 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(CONFIGURE);
             policy.encode(bytes);
         }
-        Op::AdoptRules => bytes.put_u8(ADOPT_RULES),
+        Op::AdoptRules { is_from_0_4 } => {
+            bytes.put_u8(ADOPT_RULES);
+            bytes.extend(is_from_0_4.then_some(1));
+        }
         Op::CountOutage(length) => {
             bytes.put_u8(COUNT_OUTAGE);
             bytes.put_varint(length.0);
@@ -406,7 +409,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         BATCH => Op::Batch(BatchOp::decode(r)?),
         OUTBOX => Op::Outbox(OutboxOp::decode(r)?),
         CONFIGURE => Op::Configure(Policy::decode(r)?),
-        ADOPT_RULES => Op::AdoptRules,
+        ADOPT_RULES => Op::AdoptRules { is_from_0_4: has_marker(1, r) },
         COUNT_OUTAGE => Op::CountOutage(Millis(r.varint()?)),
         DOUBT_TIME => Op::DoubtTime(Millis(r.varint()?)),
         POSTPONE_DELETION => Op::PostponeDeletion(Millis(r.varint()?)),

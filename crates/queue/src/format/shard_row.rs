@@ -2,7 +2,7 @@
 
 use base::codec::{Malformed, Reader};
 use base::rows::{Changes, Row, RowSource, Unreadable, Value};
-use base::{LeaseTime, Millis, ScheduleTime, ShardId, Stamps};
+use base::{Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps};
 
 use crate::format::tables::SHARD;
 use crate::types::history::Terms;
@@ -46,6 +46,8 @@ pub(crate) struct ShardRow {
     pub(crate) digest: Option<u64>,
     /// See [`crate::Op::DoubtTime`].
     pub(crate) time_doubt: Millis,
+    /// The entry with [`crate::Op::AdoptRules`], if the data before it comes from version 0.4 or earlier.
+    pub(crate) from_0_4_before: Option<Index>,
 }
 
 impl ShardRow {
@@ -75,6 +77,7 @@ impl ShardRow {
             row.added_number(Some(self.outages.0).filter(|outages| *outages > 0));
             row.added_number(self.digest);
             row.added_number(Some(self.time_doubt.0).filter(|doubt| *doubt > 0));
+            row.added_number(self.from_0_4_before.map(|index| index.0));
         });
     }
 
@@ -110,6 +113,7 @@ impl ShardRow {
             outages: Millis(r.added_number()?.unwrap_or(0)),
             digest: r.added_number()?,
             time_doubt: Millis(r.added_number()?.unwrap_or(0)),
+            from_0_4_before: r.added_number()?.map(Index),
         })
     }
 }

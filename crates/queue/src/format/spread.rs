@@ -21,7 +21,20 @@ impl Spread {
         if home.0 >= shards || shards > SHARDS_MAX {
             return Err(Malformed);
         }
-        Ok(Spread { home, shards, last_session: r.array()?, last_sequence: r.varint()? })
+        Ok(Spread { home, shards, last_session: r.array()?, last_sequence: r.varint()?, moves: 0 })
+    }
+
+    /// Appends the number of moves, which version 0.5 does not have, unless it is 0. Returns whether it did.
+    pub(crate) fn encode_moves(&self, bytes: &mut Vec<u8>) -> bool {
+        if self.moves > 0 {
+            bytes.put_varint(self.moves.into());
+        }
+        self.moves > 0
+    }
+
+    /// Reads the number of moves, if any bytes are left.
+    pub(crate) fn with_moves(self, r: &mut Reader<'_>) -> Result<Spread, Malformed> {
+        Ok(Spread { moves: if r.is_empty() { 0 } else { r.narrow()? }, ..self })
     }
 }
 
@@ -37,10 +50,11 @@ impl<'a> Mirror<'a> {
             bytes.put_bytes(reason.as_bytes());
             bytes.put_bytes(by.as_bytes());
         }
+        self.spread.encode_moves(bytes);
     }
 
     pub(crate) fn decode(r: &mut Reader<'a>) -> Result<Mirror<'a>, Malformed> {
-        Ok(Mirror {
+        let mirror = Mirror {
             tenant: r.text()?,
             command: r.text()?,
             spread: Spread::decode(r)?,
@@ -49,6 +63,7 @@ impl<'a> Mirror<'a> {
                 true => Some(MirroredPause { remaining: millis(r)?, reason: r.text()?, by: r.text()? }),
                 false => None,
             },
-        })
+        };
+        Ok(Mirror { spread: mirror.spread.with_moves(r)?, ..mirror })
     }
 }

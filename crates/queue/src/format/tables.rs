@@ -171,7 +171,7 @@ pub(crate) const TABLES: &[Table] = &[
             first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
             conserving INTEGER NULL, forgotten_sessions INTEGER NULL, paging_head INTEGER NULL,
             value_version INTEGER NULL, value_expiry INTEGER NULL, last_message INTEGER NULL, outages INTEGER NULL,
-            digest INTEGER NULL, time_doubt INTEGER NULL,
+            digest INTEGER NULL, time_doubt INTEGER NULL, from_0_4_before INTEGER NULL,
         },
         indexes: &[],
     },

@@ -77,7 +77,6 @@ impl Op<'_> {
             | Op::Conserve(_)
             | Op::AllowPaging { .. }
             | Op::SpreadIfNew { .. }
-            | Op::Mirror(_)
             | Op::SetStorageQuota { .. }
             | Op::Declare(_)
             | Op::Readmit(_)
@@ -86,8 +85,9 @@ impl Op<'_> {
             | Op::DeleteValues(_)
             | Op::Publish { .. }
             | Op::ForgetSessions { .. } => V0_5,
-            Op::AdoptRules | Op::CountOutage(_) | Op::DoubtTime(_) => V0_6,
+            Op::AdoptRules { .. } | Op::CountOutage(_) | Op::DoubtTime(_) => V0_6,
             Op::SetOwned(owned) => owned.schedules.iter().map(|(_, set)| set.task.since()).fold(V0_5, Version::max),
+            Op::Mirror(mirror) => latest([(true, V0_5), (mirror.spread.moves > 0, V0_6)]),
             Op::Create(create) => create.since(),
             Op::BulkStart(start) => latest([(start.is_checked, V0_5)]),
             Op::BulkStep(step) => latest([(!step.notes.is_empty(), V0_5)]),
@@ -151,6 +151,7 @@ impl TaskMetadata {
             fairness_key: _,
             batch,
             starts_batch,
+            absent_after_moves,
             error,
             saved,
             logs,
@@ -159,6 +160,7 @@ impl TaskMetadata {
             (retry.is_some(), retry.unwrap_or_default().since()),
             (batch.is_some(), batch.as_deref().map_or(ALWAYS, BatchPart::since)),
             (*starts_batch, V0_5),
+            (absent_after_moves.is_some(), V0_6),
             (error.is_some(), V0_4),
             (!saved.is_empty(), V0_4),
             (logs.is_some(), V0_4),
@@ -180,10 +182,12 @@ impl BatchPart {
             run,
             revision,
             parent,
+            is_detached,
         } = self;
         let own = latest([
             (*is_admitted || *reports_result || !ancestors.is_empty(), V0_4),
             (*waits_for_room || *run > 0 || *revision > 0 || parent.is_some(), V0_5),
+            (*is_detached, V0_6),
         ]);
         depends_on.iter().map(Dependency::since).fold(own, Version::max)
     }
@@ -232,7 +236,8 @@ impl QueuePolicy {
             in_flight_per_key: _,
             rate_per_key,
         } = limits;
-        let own = latest([(spread.is_some(), V0_5)]).max(backoff.since());
+        let is_contrary = spread.is_some_and(|shards| shards > 0) && !self.allows_spreading();
+        let own = latest([(spread.is_some(), V0_5), (is_contrary, V0_6)]).max(backoff.since());
         [rate, rate_per_key].into_iter().flatten().map(|rate| rate.since()).fold(own, Version::max)
     }
 }
@@ -287,6 +292,7 @@ impl OutboxOp<'_> {
 impl BatchOp<'_> {
     fn since(&self) -> Version {
         match self {
+            BatchOp::Add(add) if add.keeps_runs || add.recognition.iter().any(|all| all.saved.is_some()) => V0_6,
             BatchOp::Add(add) if add.recognition.is_some() => V0_5,
             BatchOp::Add(add) if add.absent_at > Index(0) || add.is_extended() => V0_4,
             BatchOp::Add(add) => add.tasks.iter().map(|new| new.task.since()).fold(ALWAYS, Version::max),

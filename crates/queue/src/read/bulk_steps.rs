@@ -48,8 +48,10 @@ pub struct Plan {
     pub delay: Millis,
     /// The reason of a cancellation.
     pub reason: String,
-    /// Whether leased tasks are cancelled immediately.
+    /// Whether leased tasks are cancelled immediately, or redriven tasks only need room.
     pub force: bool,
+    /// Whether a checked redrive waits for room. Otherwise it skips the task.
+    pub waits_for_room: bool,
     /// Maximum number of tasks per second, at least 1.
     pub rate: u64,
     /// Counts the tasks without changing them.
@@ -67,7 +69,7 @@ pub struct Page {
     pub places: BTreeMap<ShardId, Place>,
     /// Whether this is the last page.
     pub is_last: bool,
-    /// The tasks whose batches do not allow a redrive. The leader adds them if the operation readmits tasks.
+    /// The tasks whose batches do not allow a redrive. The leader adds them if [`Plan::asks_batches`].
     pub barred: BTreeSet<TaskId>,
 }
 
@@ -153,6 +155,11 @@ impl Plan {
         self.filter.commands.iter().flatten().map(|command| &**command).collect()
     }
 
+    /// Returns whether its steps need [`Page::barred`].
+    pub fn asks_batches(&self) -> bool {
+        self.kind == BulkKind::DeadRedrive && (self.is_checked || self.force)
+    }
+
     /// Returns the number of tasks in a step and the time for it, if `shards` shards share the rate.
     pub fn pace(&self, shards: usize) -> (usize, Duration) {
         if self.dry_run {
@@ -179,20 +186,22 @@ impl Plan {
         // Before version 0.5, the steps of a dry run have only a number.
         let counted = if self.dry_run && !self.is_checked { page.tasks.len() } else { 0 };
         let mut items: Vec<(Vec<u8>, Vec<u8>, &TaskView)> = Vec::new();
+        let is_barred = |id: &TaskId| !self.force && page.barred.contains(id);
         for task in &page.tasks[counted..] {
-            if self.dry_run || page.barred.contains(&task.id) {
+            if self.dry_run || is_barred(&task.id) {
                 items.push((Vec::new(), Vec::new(), task));
-            } else if let Some(item) = self.item(task) {
-                let cursor = if operation.readmits() { encode_places(&places_before(task)) } else { Vec::new() };
+            } else if let Some(item) = self.item(task, page.barred.contains(&task.id)) {
+                let may_wait = operation.readmits() && self.waits_for_room;
+                let cursor = if may_wait { encode_places(&places_before(task)) } else { Vec::new() };
                 items.push((item, cursor, task));
             }
         }
         let notes = items.iter().map(|(_, cursor, task)| ItemNote {
             cursor,
             is_in_batch: task.options.as_ref().is_some_and(|options| options.batch.is_some()),
-            is_barred: page.barred.contains(&task.id),
+            is_barred: is_barred(&task.id),
         });
-        let samples = page.tasks.iter().map(|task| task.id).filter(|id| !page.barred.contains(id));
+        let samples = page.tasks.iter().map(|task| task.id).filter(|id| !is_barred(id));
         let step = BulkStep {
             tenant: &operation.tenant,
             id: operation.id,
@@ -210,7 +219,7 @@ impl Plan {
     }
 
     /// Encodes the change of one task. Returns `None` if the task needs no change.
-    fn item(&self, task: &TaskView) -> Option<Vec<u8>> {
+    fn item(&self, task: &TaskView, leaves_batch: bool) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
         let tenant = &*self.filter.tenant;
         let key = task.id.key;
@@ -234,6 +243,9 @@ impl Plan {
                 if self.clears_saved {
                     TaskMetadata::forget_saved(&mut task.options);
                 }
+                if leaves_batch {
+                    TaskMetadata::detach(&mut task.options);
+                }
                 let row = record::encoded(&task);
                 let redrive = Redrive {
                     tenant,
@@ -244,7 +256,7 @@ impl Plan {
                     delay: self.delay,
                     priority: self.priority,
                 };
-                let op = if self.is_checked { Op::Readmit(redrive) } else { Op::Redrive(redrive) };
+                let op = if self.is_checked && !self.force { Op::Readmit(redrive) } else { Op::Redrive(redrive) };
                 codec::encode(&op, &mut bytes);
             }
             BulkKind::DeadPurge | BulkKind::QueuePurge => {
@@ -334,6 +346,7 @@ mod tests {
             force: false,
             rate: 1,
             dry_run: false,
+            waits_for_room: true,
             is_checked: true,
         };
         for (rate, shards, tasks, ms) in [(100, 1, 10, 100), (100, 4, 2, 80), (1, 1, 1, 1_000), (1, 4, 1, 4_000)] {

@@ -77,6 +77,7 @@ pub(crate) fn answer(
                 tenant: tenant.clone(),
                 command: command.clone(),
                 is_spread: store.parts().get(tenant, command).is_some(),
+                has_returned: store.parts().get(tenant, command).is_some_and(|part| part.spread.has_returned()),
                 ..QueueStats::default()
             };
             (Answer::Queue(Box::new(known.unwrap_or_else(unknown))), None)

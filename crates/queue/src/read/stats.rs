@@ -172,6 +172,7 @@ pub(super) fn stats(store: &TaskStore, queue: &Queue) -> QueueStats {
         policy: queue.limiter.as_ref().filter(|_| !queue.is_mirror()).map(|limiter| limiter.view.clone()),
         updated_at: queue.updated_at,
         is_spread: queue.part.is_some(),
+        has_returned: queue.part.as_ref().is_some_and(|part| part.spread.has_returned()),
         holders: queue.part.iter().flat_map(|_| queue.holders.numbers()).collect(),
     }
 }

@@ -31,9 +31,7 @@ pub(crate) fn create(
     observer: &mut impl TaskObserver,
 ) -> Result<Outcome, Rejection> {
     let queue = store.open_queue(create.tenant, create.command).ok_or(Rejection::TooManyQueues)?;
-    if let Some(part) = &store.tasks().queue(queue).part
-        && part.spread.shard_for(create).is_some_and(|shard| shard != part.shard)
-    {
+    if store.is_misplaced(queue, create) {
         return Err(Rejection::WrongShard);
     }
     let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
@@ -122,9 +120,9 @@ pub(super) fn admit(
 fn new_options(store: &TaskStore, create: &Create<'_>, id: TaskId) -> Option<TaskMetadata> {
     let options = create.options.as_deref()?;
     let expires_at = options.expires_in.map(|length| store.clocks().schedule + length).or(options.expires_at);
-    let mut options = TaskMetadata { expires_at, expires_in: None, ..options.clone() };
+    let mut options = TaskMetadata { expires_at, expires_in: None, absent_after_moves: None, ..options.clone() };
     options.resolve_batch(id);
-    Some(options)
+    Some(options).filter(|options| *options != TaskMetadata::default())
 }
 
 /// The stage of a task that is in no index.

@@ -90,7 +90,7 @@ impl Op<'_> {
             | Op::Configure(_)
             | Op::Conserve(_)
             | Op::AllowPaging { .. }
-            | Op::AdoptRules
+            | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)
             | Op::PostponeDeletion(_)

@@ -46,5 +46,5 @@ pub(crate) fn queue_refusal(store: &TaskStore, create: &Create<'_>) -> Option<Re
     }
     let queue = store.queue_id(create.tenant, create.command)?;
     let checked = check_payload(store, queue, create.payload).and_then(|()| check_limits(store, queue));
-    checked.err().filter(|_| !store.is_repeat(queue, create))
+    checked.err().filter(|_| !store.is_repeat(queue, create) && !store.is_misplaced(queue, create))
 }

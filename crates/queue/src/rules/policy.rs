@@ -3,7 +3,7 @@
 use crate::task::store::TaskStore;
 use crate::types::op::SetPolicy;
 use crate::types::outcome::Outcome;
-use crate::types::queue_policy::PolicyView;
+use crate::types::queue_policy::{PolicyView, QueuePolicy};
 use crate::types::rejection::Rejection;
 
 /// Sets or removes the policy of a queue. Setting the same policy again changes nothing, and neither does removing a
@@ -24,12 +24,7 @@ pub(crate) fn set_policy(store: &mut TaskStore, set: &SetPolicy<'_>) -> Result<O
         }
         return Ok(Outcome::Done);
     };
-    if !policy.allows_spreading() && store.parts().get(set.tenant, set.command).is_some() {
-        return Err(Rejection::IsSpread);
-    }
-    if let Some(shards) = policy.spread {
-        store.spread(set.tenant, set.command, shards)?;
-    }
+    place_queue(store, set, policy)?;
     if let Some(same) = before.as_ref().filter(|before| before.policy == *policy) {
         return Ok(Outcome::PolicySet { policy: same.clone(), created: false });
     }
@@ -45,6 +40,23 @@ pub(crate) fn set_policy(store: &mut TaskStore, set: &SetPolicy<'_>) -> Result<O
     store.replace_policy(queue, Some(view.clone()));
     store.emit_policy(queue, set.by, view.version);
     Ok(Outcome::PolicySet { policy: view, created: before.is_none() })
+}
+
+/// Spreads a queue or returns it to its home, as its new policy demands.
+fn place_queue(store: &mut TaskStore, set: &SetPolicy<'_>, policy: &QueuePolicy) -> Result<(), Rejection> {
+    let SetPolicy { tenant, command, .. } = *set;
+    let shards = policy.spread.filter(|_| policy.allows_spreading());
+    let Some(part) = store.parts().get(tenant, command) else {
+        return shards.map_or(Ok(()), |shards| store.spread(tenant, command, shards).map(drop));
+    };
+    let moves = if part.spread.has_returned() { shards.is_some() } else { !policy.allows_spreading() };
+    if moves && part.is_home() {
+        if !store.has_adopted() {
+            return Err(Rejection::IsSpread);
+        }
+        store.move_queue(tenant, command, part.spread);
+    }
+    Ok(())
 }
 
 /// Spreads a queue that has never had a task, if its policy allows it. Returns whether it did.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::ShardId;
-use base::codec::{Malformed, Reader};
+use base::codec::{Malformed, Reader, Write};
 use base::rows::{Changes, RowReader, Value};
 
 use crate::format::tables::SPREAD_QUEUES;
-use crate::types::spread::{QueuePart, Spread};
+use crate::types::spread::{QueuePart, SessionMarks, Spread};
 
 /// The parts of all tenants.
 #[derive(Default)]
@@ -47,6 +47,10 @@ impl QueueParts {
         for key in std::mem::take(&mut self.changed) {
             let (part, mut spread) = (&self.rows[&key], Vec::new());
             part.spread.encode(&mut spread);
+            if part.spread.encode_moves(&mut spread) {
+                spread.extend(part.earlier.0);
+                spread.put_varint(part.earlier.1);
+            }
             changes.put(SPREAD_QUEUES, 0, key, |row| {
                 row.text(&part.tenant);
                 row.text(&part.command);
@@ -58,8 +62,11 @@ impl QueueParts {
     /// Adds the part in the row `key`.
     pub(crate) fn restore(&mut self, shard: ShardId, key: i64, row: &mut RowReader<'_>) -> Result<(), Malformed> {
         let (tenant, command) = (row.text()?, row.text()?);
-        let spread = Spread::decode(&mut Reader::new(row.maybe_bytes()?.ok_or(Malformed)?))?;
-        self.insert(u32::try_from(key).map_err(|_| Malformed)?.into(), QueuePart::new(tenant, command, shard, spread));
+        let r = &mut Reader::new(row.maybe_bytes()?.ok_or(Malformed)?);
+        let spread = Spread::decode(r)?.with_moves(r)?;
+        let earlier = if spread.moves > 0 { (r.array()?, r.varint()?) } else { SessionMarks::default() };
+        let part = QueuePart::new(tenant, command, shard, spread, earlier);
+        self.insert(u32::try_from(key).map_err(|_| Malformed)?.into(), part);
         Ok(())
     }
 }

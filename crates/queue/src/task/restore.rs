@@ -32,6 +32,9 @@ use crate::types::stats::Totals;
 use crate::types::task::PRIORITIES;
 use crate::types::task_state::State;
 
+/// The data format of version 0.4.
+const FORMAT_OF_0_4: u32 = 3;
+
 /// Restores the tasks from the rows of a checkpoint.
 pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskStore, Unreadable> {
     let mut store = TaskStore::new(info);
@@ -53,10 +56,12 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.paging_head = row.paging_head;
         store.tasks.due.outages = row.outages;
         store.time_doubt = row.time_doubt;
+        store.from_0_4_before = row.from_0_4_before;
         (store.has_adopted, store.events.digest) = (row.digest.is_some(), row.digest.unwrap_or(0));
         store.ids.epochs.clear();
         Ok(())
     })?;
+    store.was_converted_from_0_4 = rows.first_format().is_some_and(|format| format <= FORMAT_OF_0_4);
     rows.for_each(EPOCHS, &mut |_, key, row| {
         store.ids.epochs.push((key as u64, row.reader().number()?));
         Ok(())

@@ -251,6 +251,7 @@ impl TaskStore {
             outages: self.tasks.due.outages,
             digest: self.digest(),
             time_doubt: self.time_doubt,
+            from_0_4_before: self.from_0_4_before,
         }
     }
 

@@ -53,6 +53,8 @@ pub(crate) struct TaskStore {
     pub(super) paging_head: Option<u32>,
     /// See [`crate::Op::AdoptRules`].
     pub(super) has_adopted: bool,
+    /// The entry with that operation, if the data before it comes from version 0.4 or earlier.
+    pub(super) from_0_4_before: Option<Index>,
     /// See [`crate::Op::DoubtTime`].
     pub(super) time_doubt: Millis,
     /// Maximum number of delays and leases that end at the start of an entry.
@@ -67,6 +69,8 @@ pub(crate) struct TaskStore {
     pub(super) effects: EffectBuffer,
 
     // What each replica keeps on its own.
+    /// The file of this replica was last written by version 0.4 or earlier, before this version has opened it.
+    pub(super) was_converted_from_0_4: bool,
     pub(super) saves: PendingRows,
     /// What the changes for one save may need.
     pub(super) save_max: Footprint,
@@ -105,6 +109,8 @@ impl TaskStore {
             is_conserving: false,
             paging_head: None,
             has_adopted: false,
+            from_0_4_before: None,
+            was_converted_from_0_4: false,
             time_doubt: Millis(0),
             due_per_entry: DUE_PER_ENTRY,
             entry: EntryInfo { term: Term(0), index: Index(0), stamps: Stamps::default(), seed: [0; 16] },
@@ -130,11 +136,22 @@ impl TaskStore {
     }
 
     /// See [`crate::Op::AdoptRules`].
-    pub(crate) fn adopt_rules(&mut self) {
+    pub(crate) fn adopt_rules(&mut self, is_from_0_4: bool) {
         if !std::mem::replace(&mut self.has_adopted, true) {
+            self.from_0_4_before = is_from_0_4.then_some(self.entry.index);
             self.events.digest = 0;
             self.hold_legacy_slices();
         }
+    }
+
+    /// Returns the first entry whose data does not come from version 0.4 or earlier, as far as the log says.
+    pub(crate) fn end_of_0_4(&self) -> Index {
+        self.from_0_4_before.unwrap_or_default()
+    }
+
+    /// See [`crate::QueueMachine::is_from_0_4`].
+    pub(crate) fn is_from_0_4(&self) -> bool {
+        if self.has_adopted { self.from_0_4_before.is_some() } else { self.was_converted_from_0_4 }
     }
 
     pub(crate) fn has_adopted(&self) -> bool {

@@ -181,6 +181,8 @@ pub struct ShardUsage {
     pub wants_paging: bool,
     /// Whether the shard still needs [`crate::Op::AdoptRules`].
     pub has_old_rules: bool,
+    /// See [`crate::QueueMachine::is_from_0_4`].
+    pub is_from_0_4: bool,
     /// The number of slices of ended tasks.
     pub slices: usize,
     /// The number of tasks in memory that have an error, and so have taken their reserved memory.

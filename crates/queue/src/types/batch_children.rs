@@ -18,7 +18,13 @@ pub struct Recognition {
     pub unnumbered: Vec<u32>,
     /// How to find the child batch. `None` for tasks, or if only the key of the request counts.
     pub batch: Option<ChildMatch>,
+    /// A digest of the task's saved state, or 0 without one. An attempt continues from that state, so children that
+    /// were added with another one match only their own request, their key or their name. `None` before version 0.6.
+    pub saved: Option<u64>,
 }
+
+/// Maximum number of child batches whose tasks are compared with those of a request.
+pub const COMPARED_MAX: usize = 16;
 
 /// Identifies a child among those of its task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +40,8 @@ pub struct Identity {
 pub enum ChildMatch {
     /// By its key. The content is that of the name, the labels and the callbacks.
     Key(Identity),
-    /// It has the same content, or it comes from another attempt and only lacks tasks.
+    /// It has the same content, or it comes from another attempt and only lacks tasks. Since version 0.6 it
+    /// can also be the only one of another attempt that has this frame and shares a task.
     Content {
         /// A digest of the name, the labels and the callbacks.
         frame: [u8; 16],

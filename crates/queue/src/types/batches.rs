@@ -345,6 +345,8 @@ pub struct AddTasks<'a> {
     pub tasks: Vec<NewPart<'a>>,
     /// The name and the labels of a new batch.
     pub description: Description,
+    /// A redrive in the new batch repeats nothing that has followed from the failure. Child batches inherit this.
+    pub keeps_runs: bool,
     /// The running task that sends the request. It adds to its own batch even if that is sealed. A new batch becomes a
     /// child of that batch, whose home it must have.
     pub parent: Option<Parent>,
@@ -358,7 +360,8 @@ impl AddTasks<'_> {
         let is_extended = |new: &NewPart<'_>| {
             new.after_all.is_some() || new.depends_on.iter().any(|on| on.if_failed != IfFailed::Wait)
         };
-        self.parent.is_some() || self.description != Description::default() || self.tasks.iter().any(is_extended)
+        let has_fields = self.parent.is_some() || self.keeps_runs || self.description != Description::default();
+        has_fields || self.tasks.iter().any(is_extended)
     }
 }
 

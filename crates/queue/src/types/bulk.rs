@@ -259,7 +259,7 @@ pub struct BulkStep<'a> {
 /// What the leader knows about the task of an item.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ItemNote<'a> {
-    /// The position at which the operation continues if there is no room for the task. Only redrives have one.
+    /// The position at which the operation continues if there is no room for the task. Without one, it skips the task.
     pub cursor: &'a [u8],
     /// The task belongs to a batch.
     pub is_in_batch: bool,

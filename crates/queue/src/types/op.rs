@@ -202,8 +202,13 @@ pub enum Op<'a> {
     /// other node confirms.
     PostponeDeletion(Millis),
     /// Makes the shard follow the rules of version 0.6: ended tasks share a slice by their lifetimes, a key keeps the
-    /// window of its creation, queues take turns at due times, and replicas keep a digest. A repeat has no effect.
-    AdoptRules,
+    /// window of its creation, queues take turns at due times, spread queues can return, and replicas keep a digest.
+    /// A repeat has no effect.
+    AdoptRules {
+        /// The data comes directly from version 0.4 or earlier. Its batches [keep their
+        /// runs](crate::batches::AddTasks::keeps_runs), and nodes choose the defaults of requests by it.
+        is_from_0_4: bool,
+    },
     /// Advances the schedule clock and all delays by a time in which no node ran. It ends its entry.
     CountOutage(Millis),
     /// Records by how much the schedule clock may be behind, because the voters disagree about the time. Only leaders
@@ -525,7 +530,7 @@ impl Originator {
             | Op::SpreadIfNew { .. }
             | Op::Mirror(_)
             | Op::ForgetSessions { .. }
-            | Op::AdoptRules
+            | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)
             | Op::PostponeDeletion(_) => Actor::System,

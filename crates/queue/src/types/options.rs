@@ -75,6 +75,10 @@ pub struct TaskMetadata {
     /// The task is the first of a new batch. Only in the operation: the creation replaces it by `batch`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub starts_batch: bool,
+    /// The node has found that no other shard has this task, after so many [moves](crate::spread::Spread::moves) of its
+    /// queue. Only in the operation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub absent_after_moves: Option<u32>,
     /// The type and the stack trace of the task's error. They are replaced or removed whenever the error changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<Box<StoredDetails>>,
@@ -170,6 +174,9 @@ pub struct BatchPart {
     /// The id of the task that has added it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent: Option<Box<str>>,
+    /// A forced redrive has let it run although its batch no longer counts it. It reports nothing to the batch.
+    #[serde(rename = "detached", skip_serializing_if = "std::ops::Not::not")]
+    pub is_detached: bool,
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -277,6 +284,13 @@ impl TaskMetadata {
         let Some(part) = self.batch.as_mut().filter(|part| part.waits_for_room) else { return false };
         part.revision += 1;
         true
+    }
+
+    /// Sets [`BatchPart::is_detached`] in the stored options of a task.
+    pub fn detach(options: &mut Option<Arc<TaskMetadata>>) {
+        if let Some(part) = options.as_mut().and_then(|options| Arc::make_mut(options).batch.as_mut()) {
+            part.is_detached = true;
+        }
     }
 
     /// Returns the details of the error of a task with these options. They are empty if it has none.

@@ -120,7 +120,7 @@ pub enum Rejection {
     TooManyUnsettled,
     /// The queue is spread, and the key of the task belongs to another shard.
     WrongShard,
-    /// The queue is spread, and the policy needs all its tasks in one shard.
+    /// The queue is spread, and the policy needs all its tasks in one shard. Only before [`crate::Op::AdoptRules`].
     IsSpread,
     /// The shard has reached its limit of spread queues (`SPREAD_QUEUES_MAX`).
     TooManySpread,

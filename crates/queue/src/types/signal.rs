@@ -69,7 +69,7 @@ pub enum Signal {
         /// The name of the queue.
         command: Arc<str>,
     },
-    /// The shard has received a part of a spread queue.
+    /// The shard has received a part of a spread queue, or the queue has moved.
     Spread(Arc<QueuePart>),
     /// A task that belongs to a trace or to a slot of a schedule has ended. Contains its history.
     Traced(Arc<TaskView>),

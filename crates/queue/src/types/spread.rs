@@ -1,9 +1,11 @@
 //! Queues whose tasks are in all shards.
 //!
-//! - The home of a queue, [`shard_of`](super::id::shard_of), decides that it is spread. That never changes, and
-//!   outlives the deletion of the queue. So a node can know too little, but nothing wrong.
+//! - The home of a queue, [`shard_of`](super::id::shard_of), decides that it is spread. Its parts in the other
+//!   shards then remain for good, also after the deletion of the queue.
 //! - The home has the policy and the pause, and sends the other shards a [`Mirror`] after each change.
 //! - [`Spread::shard_for`] names the shard of a new task, and every other shard rejects it.
+//! - The queue can return to its home, and be spread again. After such a *move*, the task of a repeated creation can be
+//!   in its session's former shard. The node asks there first, and the home needs its word for that: see [`way_of`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,28 +34,74 @@ pub struct Spread {
     pub last_session: SessionId,
     /// The highest sequence among them. A key that exceeds neither can repeat an earlier task, so it stays in the home.
     pub last_sequence: u64,
+    /// How often the queue has returned to its home, or was spread again.
+    pub moves: u32,
+}
+
+/// The highest id and the highest sequence among some sessions. A key that exceeds either belongs to none of them.
+pub type SessionMarks = (SessionId, u64);
+
+/// Where a node sends a new task of a spread queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// To any shard.
+    Any,
+    /// To this shard.
+    To(ShardId),
+    /// To this shard, which answers a repeat and rejects a new task.
+    Ask(ShardId),
+    /// To the home, with [`crate::options::TaskMetadata::absent_after_moves`].
+    Home,
+}
+
+/// Returns the way of a task. `marks` has [`QueuePart::earlier`] of each shard under `spread`. `has_asked`: under the
+/// same `spread`, the shard of [`Way::Ask`] has rejected the task.
+pub fn way_of(spread: Spread, marks: impl Fn(ShardId) -> SessionMarks, create: &Create<'_>, has_asked: bool) -> Way {
+    let Some(former) = spread.former_shard(create) else { return spread.shard_for(create).map_or(Way::Any, Way::To) };
+    let (last_session, last_sequence) = marks(former);
+    let is_later = matches!(create.key, Some(CreationKey::Session { key, .. })
+        if key.session > last_session || key.sequence > last_sequence);
+    if is_later || has_asked { Way::Home } else { Way::Ask(former) }
+}
+
+fn has_ordering_key(create: &Create<'_>) -> bool {
+    create.options.as_ref().is_some_and(|options| options.ordering_key.is_some())
+}
+
+fn session_of(create: &Create<'_>) -> Option<SessionKey> {
+    match create.key? {
+        CreationKey::Session { key, .. } => Some(key),
+        CreationKey::Ordinary(_) => create.session_in_text(),
+    }
 }
 
 impl Spread {
+    /// Returns whether all new tasks go to the home again.
+    pub fn has_returned(&self) -> bool {
+        self.moves % 2 == 1
+    }
+
     /// Returns the only shard that may create a task, or `None` if each may. The result must never change, because
     /// apply depends on it.
     ///
     /// All idempotency and ordering keys stay in the home: a task can have one of each kind, and must meet the other
     /// tasks of both.
     pub fn shard_for(&self, create: &Create<'_>) -> Option<ShardId> {
-        if create.options.as_ref().is_some_and(|options| options.ordering_key.is_some()) {
+        if self.has_returned() || has_ordering_key(create) {
             return Some(self.home);
         }
-        Some(match create.key? {
-            CreationKey::Session { key, .. } => self.shard_of_session(key),
-            CreationKey::Ordinary(_) => create.session_in_text().map_or(self.home, |key| self.shard_of_session(key)),
-        })
+        let is_later = |key: &SessionKey| key.session > self.last_session || key.sequence > self.last_sequence;
+        create.key.map(|_| session_of(create).filter(is_later).map_or(self.home, |key| self.shard_of_session(key)))
+    }
+
+    /// Returns the other shard that may have created a task of the home before the last move.
+    pub fn former_shard(&self, create: &Create<'_>) -> Option<ShardId> {
+        let can_have_moved = self.moves > 0 && !has_ordering_key(create) && self.shard_for(create) == Some(self.home);
+        let key = can_have_moved.then(|| session_of(create))??;
+        Some(self.shard_of_session(key)).filter(|shard| *shard != self.home)
     }
 
     fn shard_of_session(&self, SessionKey { session, sequence, .. }: SessionKey) -> ShardId {
-        if session <= self.last_session && sequence <= self.last_sequence {
-            return self.home;
-        }
         // The SDKs count in the upper half of a sequence, and fill the lower half with random bits.
         let count = Some(sequence >> u32::BITS).filter(|upper| *upper > 0).unwrap_or(sequence);
         let id = u128::from_be_bytes(session);
@@ -100,13 +148,16 @@ pub struct QueuePart {
     pub shard: ShardId,
     /// The division of the queue's tasks.
     pub spread: Spread,
+    /// Covers the session keys with which this shard has created tasks before the last move.
+    pub earlier: SessionMarks,
     /// See [`QueuePart::supply`]; the priority is the lowest byte. Apply writes it and never reads it.
     supply: AtomicU64,
 }
 
 impl QueuePart {
-    pub(crate) fn new(tenant: &str, command: &str, shard: ShardId, spread: Spread) -> Arc<QueuePart> {
-        Arc::new(QueuePart { tenant: tenant.into(), command: command.into(), shard, spread, supply: AtomicU64::new(0) })
+    pub(crate) fn new(tenant: &str, command: &str, shard: ShardId, spread: Spread, earlier: SessionMarks) -> Arc<Self> {
+        let (tenant, command) = (tenant.into(), command.into());
+        Arc::new(QueuePart { tenant, command, shard, spread, earlier, supply: AtomicU64::new(0) })
     }
 
     /// Returns whether this part is in the home of the queue.
@@ -129,7 +180,8 @@ impl QueuePart {
 mod tests {
     use super::*;
 
-    const SPREAD: Spread = Spread { home: ShardId(1), shards: 4, last_session: [5; 16], last_sequence: 1_000 };
+    const SPREAD: Spread =
+        Spread { home: ShardId(1), shards: 4, last_session: [5; 16], last_sequence: 1_000, moves: 0 };
 
     fn shards(session: u8, sequences: [u64; 5]) -> [u16; 5] {
         sequences.map(|sequence| {

@@ -124,6 +124,8 @@ pub struct QueueStats {
     pub updated_at: ScheduleTime,
     /// Whether the queue is spread. A shard then reports only its part, and only the home reports the policy.
     pub is_spread: bool,
+    /// Whether the spread queue has returned to its home. The other shards can still have its tasks.
+    pub has_returned: bool,
     /// For a spread queue, a number for each of the `consumers`, so that a sum counts each once.
     pub holders: BTreeSet<u64>,
 }
@@ -142,6 +144,7 @@ impl QueueStats {
         self.policy = self.policy.take().or_else(|| part.policy.clone());
         self.updated_at = self.updated_at.max(part.updated_at);
         self.is_spread |= part.is_spread;
+        self.has_returned |= part.has_returned;
     }
 
     /// Adds up the parts of each queue. Returns the queues by name, then by tenant.

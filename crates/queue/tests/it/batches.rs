@@ -184,7 +184,7 @@ fn a_closed_batch_lasts_for_the_idempotency_window() {
     let hours = |count: u64| Millis(count * 3_600_000);
     for (window, outage, rest) in [(720, 0, 744), (24, 0, 192), (24, 48, 144), (24, 1_000, 24), (720, 1_000, 720)] {
         let mut shard = adopted();
-        shard.apply(&Op::AdoptRules);
+        shard.apply(&Op::AdoptRules { is_from_0_4: false });
         shard.apply(&Op::Configure(Policy { idempotency_window: hours(window), ..Policy::default() }));
         create(&mut shard, 1, vec![task("", &[])]);
         complete(&mut shard, "1");

@@ -222,7 +222,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
         Op::Batch(op) => {
             !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. } | BatchOp::Rerun(_) | BatchOp::Skip { .. })
         }
-        Op::ForgetSessions { .. } | Op::AllowPaging { .. } | Op::AdoptRules => true,
+        Op::ForgetSessions { .. } | Op::AllowPaging { .. } | Op::AdoptRules { .. } => true,
         Op::CountOutage(_) | Op::DoubtTime(_) => true,
         _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
@@ -518,7 +518,7 @@ fn operations() {
         Op::Mirror(Mirror {
             tenant: "acme",
             command: "mail",
-            spread: Spread { home: base::ShardId(1), shards: 4, last_session: [7; 16], last_sequence: 300 },
+            spread: Spread { home: base::ShardId(1), shards: 4, last_session: [7; 16], last_sequence: 300, moves: 0 },
             policy: Some(QueuePolicy { spread: Some(4), ..QueuePolicy::default() }.into()),
             pause: Some(MirroredPause { remaining: Some(Millis(300)), reason: "repair", by: "ann" }),
         }),
@@ -526,7 +526,7 @@ fn operations() {
         Op::PutValue(PutValue { member: Some("m"), weight: -300, is_final: true, ..PUT }),
         Op::DeleteValues(DeleteValues { tenant: "acme", key: "k", members: vec!["m"], version_max: 300 }),
         Op::Publish { tenant: "acme", channel: "c", message: b"1" },
-        Op::AdoptRules,
+        Op::AdoptRules { is_from_0_4: false },
         Op::CountOutage(Millis(300)),
         Op::DoubtTime(Millis(300)),
         Op::Callback(CallbackOp::Resend(Resend {
@@ -538,6 +538,19 @@ fn operations() {
             ended: ScheduleTime(300),
             slice: Some(300),
         })),
+        Op::AdoptRules { is_from_0_4: true },
+        Op::Batch(BatchOp::Add(AddTasks { keeps_runs: true, parent: None, ..child_batch() })),
+        Op::Batch(BatchOp::Add(AddTasks {
+            recognition: Some(Box::new(Recognition { saved: Some(300), ..Recognition::default() })),
+            ..child_batch()
+        })),
+        Op::Mirror(Mirror {
+            tenant: "acme",
+            command: "mail",
+            spread: Spread { home: base::ShardId(1), shards: 4, last_session: [7; 16], last_sequence: 300, moves: 3 },
+            policy: None,
+            pause: None,
+        }),
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {

@@ -13,7 +13,7 @@ const DAY: u64 = 1_440 * MINUTE;
 
 fn with_settings(retention: u64, window: u64) -> Shard {
     let mut shard = Shard::new(1_767_225_600_000);
-    shard.apply(&Op::AdoptRules);
+    shard.apply(&Op::AdoptRules { is_from_0_4: false });
     configure(&mut shard, retention, window);
     shard
 }

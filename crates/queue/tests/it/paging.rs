@@ -104,7 +104,7 @@ impl<'a> Pair<'a> {
                 _ => {}
             }
             if entry == first_adopted {
-                operations.insert(0, encoded(&Op::AdoptRules));
+                operations.insert(0, encoded(&Op::AdoptRules { is_from_0_4: false }));
             }
             if entry == first_paged {
                 operations.insert(0, encoded(&ALLOW_PAGING));

@@ -75,6 +75,7 @@ fn begin(shard: &mut Shard, rate: u64) -> Plan {
         force: false,
         rate,
         dry_run: false,
+        waits_for_room: true,
         is_checked: true,
     };
     assert_eq!(shard.apply(&Op::BulkStart(plan.begin([1; 16], b"{}", false, "ann"))), Outcome::Done);

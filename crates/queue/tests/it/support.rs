@@ -43,6 +43,12 @@ impl Shard {
         shard
     }
 
+    /// Returns another shard of the same cluster. It cannot restart.
+    pub(crate) fn numbered(shard: ShardId) -> Shard {
+        let machine = QueueMachine::restore(ShardInfo { shard, ..INFO }, &mut RowStore::default());
+        Shard { machine: machine.expect("no rows are the initial state"), ..Shard::new(0) }
+    }
+
     /// Applies one operation in a separate entry.
     pub(crate) fn apply(&mut self, op: &Op<'_>) -> Outcome {
         let mut outcomes = self.apply_all(std::slice::from_ref(op));

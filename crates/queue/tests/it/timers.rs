@@ -10,7 +10,7 @@ use crate::support::{Shard, claim};
 
 fn adopted() -> Shard {
     let mut shard = Shard::new(1_767_225_600_000);
-    shard.apply(&Op::AdoptRules);
+    shard.apply(&Op::AdoptRules { is_from_0_4: false });
     shard
 }
 

@@ -237,14 +237,15 @@ async fn another_run_keeps_an_edited_payload() {
 async fn a_child_that_may_be_doubled_has_a_warning() {
     let server = Running::open().await;
     let client = server.client();
-    let forms: [(fn(Value) -> Value, &str); 3] = [
-        (|tasks| json!({"tasks": tasks}), "not sent so far"),
-        (|tasks| json!({"batch": {"tasks": tasks}}), "send a batchKey"),
-        (|tasks| json!({"batchKey": "k", "batch": {"tasks": tasks}}), "not sent so far"),
+    let forms: [(fn(Value) -> Value, [u8; 2], &str); 4] = [
+        (|tasks| json!({"tasks": tasks}), [2, 3], "not sent so far"),
+        (|tasks| json!({"batch": {"tasks": tasks}}), [2, 3], "not sent so far"),
+        (|tasks| json!({"batch": {"tasks": tasks}}), [3, 4], "send a batchKey"),
+        (|tasks| json!({"batchKey": "k", "batch": {"tasks": tasks}}), [2, 3], "not sent so far"),
     ];
-    for (body, words) in forms {
+    for (body, replacement, words) in forms {
         client.post("/batches", json!({"tasks": [with(task("root"), &json!({"maxAttempts": 9}))]})).await.expect(201);
-        for (payloads, warns) in [([1, 2], false), ([2, 3], true)] {
+        for (payloads, warns) in [([1, 2], false), (replacement, true)] {
             let root = claim(&client, "root").await;
             let tasks = json!(payloads.map(|payload| json!({"command": "row", "payload": payload})));
             let added = report(&client, &root, "children", body(tasks)).await.expect(200);

@@ -215,32 +215,91 @@ async fn changes_reach_every_shard() {
     server.stop().await;
 }
 
-/// Goal: a field that needs one shard is refused by name, whether it comes before the spreading or after it.
+/// Goal: a field that needs one shard returns the queue to its home, whether the setting or the policy has spread it.
 #[tokio::test]
-async fn limits_of_one_shard_are_refused_by_name() {
+async fn every_limit_returns_a_queue_to_its_home() {
     let (server, client) = start(Settings { spreads_queues: true, ..settings() }).await;
-    fill(&client, 1, plain).await;
-    for (field, policy) in [
-        ("maxConsumers", json!({"maxConsumers": 1})),
-        ("limits.maxPending", json!({"limits": {"maxPending": 1}})),
-        ("limits.maxInFlight", json!({"limits": {"maxInFlight": 1}})),
-        ("limits.maxInFlightPerKey", json!({"limits": {"maxInFlightPerKey": 1}})),
-        ("limits.claimIntervalSeconds", json!({"limits": {"claimIntervalSeconds": 90, "claimBurst": 1}})),
-        ("limits.claimsPerMinutePerKey", json!({"limits": {"claimsPerMinutePerKey": 1, "claimBurstPerKey": 1}})),
-    ] {
-        assert_eq!(patch(&client, "mail", policy.clone()).await.problem(422, "policy_invalid")["field"], field);
-        patch(&client, field, policy).await.expect(201);
-        assert_eq!(patch(&client, field, json!({"spread": true})).await.problem(422, "policy_invalid")["field"], field);
+    let policies = [
+        json!({"spread": false}),
+        json!({"maxConsumers": 1}),
+        json!({"limits": {"maxPending": 100}}),
+        json!({"limits": {"maxInFlight": 1}}),
+        json!({"limits": {"maxInFlightPerKey": 1}}),
+        json!({"limits": {"claimIntervalSeconds": 90, "claimBurst": 1}}),
+        json!({"limits": {"claimsPerMinutePerKey": 1, "claimBurstPerKey": 1}}),
+    ];
+    for (number, policy) in policies.into_iter().enumerate() {
+        let command = &format!("q{number}");
+        if number % 2 == 1 {
+            patch(&client, command, json!({"spread": true})).await.expect(201);
+        }
+        let task = json!({"command": command, "payload": 1});
+        client.create(task.clone()).await;
+        let path = &format!("/queues/{command}");
+        until("the queue is spread", || read(&client, path), |queue| queue["spread"] == true).await;
+
+        let answer = patch(&client, command, policy.clone()).await;
+
+        assert!(answer.text().contains("no longer spread"), "{policy}: {}", answer.text());
+        assert_eq!(read(&client, path).await["spread"], Value::Null, "{policy}");
+        let mut ids = Vec::new();
+        for _ in 0..4 {
+            ids.push(client.create(task.clone()).await);
+        }
+        assert_eq!(shard_count(&ids), 1, "{policy}");
     }
-    assert_eq!(
-        patch(&client, "mail", json!({"spread": false})).await.problem(422, "policy_invalid")["field"],
-        "spread"
-    );
-    patch(&client, "mail", json!({"limits": {"maxPayloadBytes": 100}})).await.expect(201);
     server.stop().await;
 }
 
-/// Goal: the setting spreads only new queues whose policies allow it, from their first request on, and for good.
+#[tokio::test]
+async fn a_limit_applies_in_each_shard_until_the_others_have_drained() {
+    let (server, client) = start(settings()).await;
+    spread_mail(&client).await;
+    fill(&client, 4, in_session).await;
+
+    let answer = patch(&client, "mail", json!({"limits": {"maxInFlight": 1}})).await;
+    fill(&client, 4, plain).await;
+
+    assert!(answer.text().contains("(now 3)"), "{}", answer.text());
+    for expected in [4, 1] {
+        let mut running = Vec::new();
+        while let Some(task) = claim(&client, "mail").await {
+            running.push(task);
+        }
+        assert_eq!(running.len(), expected);
+        for task in running {
+            let done = json!({"status": "COMPLETED", "result": {}});
+            client.post(&format!("/tasks/{}/result", text(&task, "id")), done).await.expect(200);
+        }
+    }
+    server.stop().await;
+}
+
+/// Goal: whenever a task was created, its repeat finds it after each later move and after a restart.
+#[tokio::test]
+async fn sessions_find_their_tasks_after_every_move() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut server, mut client) = start(settings_in(folder.path())).await;
+    let mut ids = Vec::new();
+    for (phase, spreads) in (0..).zip([true, false, true, false]) {
+        patch(&client, "mail", json!({"spread": spreads})).await;
+        if phase == 3 {
+            server.stop().await;
+            (server, client) = start(settings_in(folder.path())).await;
+        }
+        let new = create_together(&client, (4 * phase..4 * phase + 4).map(in_session)).await;
+        assert_eq!(shard_count(&new), if spreads { 4 } else { 1 }, "phase {phase}");
+        ids.extend(new);
+        assert_eq!(fill(&client, 4 * phase + 4, in_session).await, ids, "phase {phase}");
+    }
+    let late = |run| json!({"idempotencyKey": format!("codeq-session:{:032x}:{}:1", 7, run * 128 + 2)});
+    let late_ids = fill(&client, 4, late).await;
+    assert_eq!(shard_count(&[&ids[4..8], &late_ids].concat()), 1, "new keys among the old ones go to the home too");
+    assert_eq!(fill(&client, 4, late).await, late_ids);
+    server.stop().await;
+}
+
+/// Goal: the setting spreads only new queues whose policies allow it, from their first request on.
 #[tokio::test]
 async fn the_setting_spreads_only_new_queues() {
     let folder = tempfile::tempdir().unwrap();

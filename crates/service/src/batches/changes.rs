@@ -9,7 +9,7 @@ use api::{ApiResult, Code, Problem};
 use base::{Index, Millis, Position, ShardId};
 use cluster::{Freshness, Unavailable};
 use queue::batches::record::Found;
-use queue::batches::{AddTasks, Addition, BatchId, BatchOp, BatchView, batch_text, home_of};
+use queue::batches::{AddTasks, Addition, BatchId, BatchOp, BatchView, COMPARED_MAX, batch_text, home_of};
 use queue::version::{ALWAYS, V0_4, V0_5, Version};
 use queue::{Rejection, TaskId};
 
@@ -58,7 +58,8 @@ impl Change<'_> {
         }
         // An outdated state costs one more try, because the state machine checks `absent_at`.
         let mut freshness = Freshness::STALE;
-        for _ in 0..TRIES_MAX {
+        // Each child batch that is compared may have to wake.
+        for _ in 0..TRIES_MAX + if request.parent.is_some() { COMPARED_MAX } else { 0 } {
             // The parent of a child batch remembers the request.
             if rules >= V0_4 && request.is_new && request.parent.is_none() {
                 match self.find(freshness).await? {

@@ -8,9 +8,9 @@ use api::{ApiResult, Code, Problem};
 use base::Position;
 use cluster::Freshness;
 use data_encoding::HEXLOWER;
-use queue::batches::{AddTasks, Addition, Parent, Recognition, batch_id, home_of, new_id};
+use queue::batches::{AddTasks, Addition, BatchId, Parent, Recognition, batch_id, home_of, new_id};
 use queue::history::{HistoryKind, entries};
-use queue::version::V0_5;
+use queue::version::{V0_5, V0_6};
 use queue::{TaskView, idempotency};
 use serde_json::value::RawValue;
 
@@ -21,6 +21,7 @@ use crate::batches::service::{Batches, digest};
 use crate::caller::Caller;
 use crate::checks::no_unknown_field;
 use crate::create::TraceContext;
+use crate::defaults::when_full;
 use crate::error::{MapField, invalid_body};
 use crate::lookup::{self, Search};
 use crate::queries;
@@ -87,27 +88,29 @@ impl Batches {
         if children.has_keys() || batch_key.is_some() {
             self.shards.versions().require(V0_5)?;
         }
+        let when_full = when_full(body.when_full.as_deref().or(child.as_ref().and_then(|of| of.when_full.as_deref())))?;
+        let saved = self.shards.node().behind(V0_6).is_none().then(|| saved_digest(task));
         let request = AddTasks {
             id: parent.batch,
             key: request_key(task, body, tasks, child.as_ref())?,
             body: children.digest(child.as_ref()),
             parent: Some(parent),
-            recognition: Some(Box::new(recognition(task, body, &children, child.as_ref()))),
+            recognition: Some(Box::new(recognition(task, saved, body, &children, child.as_ref()))),
             ..AddTasks::default()
         };
         if self.may_double(task, &request).await? {
             caller.warnings.add("tasks", MAY_DOUBLE);
         }
+        let new_id = new_id(home_of(&parent.batch), request.key);
         let added = if let Some(child) = child {
             let child = BatchBody { tasks: Some(children.tasks()), ..child };
             let (members, description) = parse_batch(caller, &child).map_err(locate)?;
-            let id = new_id(home_of(&parent.batch), request.key);
-            let request = AddTasks { id, is_new: true, is_sealed: true, description, ..request };
-            self.add_members(caller, request, &members, trace).await?
+            let request = AddTasks { id: new_id, is_new: true, is_sealed: true, description, ..request };
+            self.add_members(caller, request, &members, when_full, trace).await?
         } else {
-            self.add_members(caller, request, &parse_tasks(caller, &children.tasks())?, trace).await?
+            self.add_members(caller, request, &parse_tasks(caller, &children.tasks())?, when_full, trace).await?
         };
-        if let Some((field, detail)) = warning(&added, task, body, &children) {
+        if let Some((field, detail)) = warning(&added, new_id, body, &children) {
             caller.warnings.add(field, detail);
         }
         Ok(added.into_response())
@@ -132,10 +135,11 @@ impl Batches {
     }
 }
 
-/// Says how the children of a task may differ from what it has meant to add. SDKs log these two fields.
+/// Says how the children of a task may differ from what it has meant to add. SDKs log these two fields. `new_id`: the
+/// id that a new child batch would have.
 fn warning(
     added: &Added,
-    task: &TaskView,
+    new_id: BatchId,
     body: &ChildrenBody<'_>,
     children: &Children<'_>,
 ) -> Option<(&'static str, &'static str)> {
@@ -147,16 +151,24 @@ fn warning(
         // A key asks for this effect.
         Addition::Repeated(_) if children.keyless.is_empty() => None,
         Addition::Repeated(_) => Some(("tasks", REPEATED)),
-        // An attempt that continues from saved state does not send the earlier children again.
-        Addition::Unmatched(_) if task.options.as_ref().is_some_and(|options| !options.saved.is_empty()) => None,
-        Addition::Unmatched(_) if body.batch.is_some() && body.batch_key.is_none() => Some(("tasks", UNMATCHED_BATCH)),
+        Addition::Unmatched(id) if id == new_id && body.batch_key.is_none() => Some(("tasks", UNMATCHED_BATCH)),
         Addition::Unmatched(_) => Some(("tasks", UNMATCHED_TASKS)),
         Addition::Done { .. } | Addition::Dormant(_) => None,
     }
 }
 
+/// Returns [`Recognition::saved`]. Batches store it, so it must not change.
+fn saved_digest(task: &TaskView) -> u64 {
+    let Some(saved) = task.options.as_ref().map(|options| &options.saved).filter(|saved| !saved.is_empty()) else {
+        return 0;
+    };
+    let text = serde_json::to_string(saved).expect("texts are JSON");
+    shortened(idempotency::scope_digest("", "saved", &text))
+}
+
 fn recognition(
     task: &TaskView,
+    saved: Option<u64>,
     body: &ChildrenBody<'_>,
     children: &Children<'_>,
     child: Option<&BatchBody<'_>>,
@@ -167,15 +179,17 @@ fn recognition(
     let is_marked = batch_key.is_some() || children.has_keys() || children.has_occurrences;
     // Requests with different keys can have equal tasks on purpose, as the parts of a list from an SDK of 0.4 do.
     if body.key.is_some() && !is_marked {
-        return Recognition { task: Some(task.id), run, ..Recognition::default() };
+        return Recognition { task: Some(task.id), run, saved, ..Recognition::default() };
     }
     // The number of an attempt repeats after a redrive, and a lease token is optional.
     let claim = format!("{} {}", task.attempts, task.updated_at.0);
     let attempt = shortened(idempotency::scope_digest("", "attempt", body.lease_token.as_deref().unwrap_or(&claim)));
     let batch = child.map(|child| children.child_match(child, batch_key));
-    let counts_equals = body.key.is_none() && child.is_none() && !children.has_occurrences;
+    // Each attempt counts occurrences from its own beginning, which saved state moves.
+    let is_numbered = (body.key.is_some() || children.has_occurrences) && saved.unwrap_or(0) == 0;
+    let counts_equals = child.is_none() && !is_numbered;
     let unnumbered = if counts_equals { children.keyless.clone() } else { Vec::new() };
-    Recognition { task: Some(task.id), run, attempt, tasks: children.identities.clone(), unnumbered, batch }
+    Recognition { task: Some(task.id), run, attempt, tasks: children.identities.clone(), unnumbered, batch, saved }
 }
 
 /// Returns the scope of all keys. With another revision, a task recognises none of its earlier children.
@@ -200,6 +214,10 @@ fn read_child(json: &RawValue) -> ApiResult<BatchBody<'_>> {
     if child.open == Some(true) {
         let detail = "a child batch cannot be open; its tasks can add further ones while they run";
         return Err(Box::new(Problem::new(Code::InvalidField, detail).field("open")));
+    }
+    if child.on_redrive.is_some() {
+        let detail = "a child batch follows its parent; set onRedrive in the outermost batch";
+        return Err(Box::new(Problem::new(Code::InvalidField, detail).field("onRedrive")));
     }
     Ok(child)
 }

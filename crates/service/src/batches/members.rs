@@ -198,7 +198,7 @@ pub(super) struct Admission<'a> {
     pub(super) parts: &'a [NewPart<'a>],
     /// The policy of queues without their own.
     pub(super) general: &'a Policy,
-    /// The tasks wait for `maxPending` and for the quota of live tasks. Before version 0.5, these refuse the request.
+    /// The tasks wait for `maxPending` and for the quota of live tasks. Otherwise these refuse the request.
     pub(super) waits_for_room: bool,
 }
 

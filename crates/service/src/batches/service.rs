@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use api::ApiResult;
 use api::v1::resources::Batch;
-use api::v1::{AddTasksBody, BatchBody};
+use api::v1::{AddTasksBody, BatchBody, OnRedrive, WhenFull};
 use base::{Position, ShardId};
 use cluster::Freshness;
 use config::settings::Settings;
 use queue::batches::{AddTasks, BatchId, batch_id, batch_text, home_of, new_id};
 use queue::idempotency;
 use queue::op::ReadyAt;
-use queue::version::V0_5;
+use queue::version::{V0_5, V0_6};
 
 use crate::batch_queues::BatchQueues;
 use crate::batches::changes::{Added, Change};
@@ -21,6 +21,7 @@ use crate::batches::stored::not_found;
 use crate::bulk::Bulk;
 use crate::caller::Caller;
 use crate::create::{TaskCreator, TraceContext};
+use crate::defaults::{on_redrive, when_full};
 use crate::ids;
 use crate::room::Rooms;
 use crate::shards::Shards;
@@ -84,8 +85,20 @@ impl Batches {
         let request = submission.request(caller, "");
         let home = ShardId(u16::from_be_bytes([request.key[0], request.key[1]]) % self.shards.count());
         let (id, is_sealed) = (new_id(home, request.key), !body.open.unwrap_or(false));
-        let request = AddTasks { id, is_new: true, is_sealed, description, ..request };
-        self.add_members(caller, request, &members, &submission.trace).await.map(Added::into_response)
+        let keeps_runs = self.keeps_runs(on_redrive(body.on_redrive.as_deref())?)?;
+        let request = AddTasks { id, is_new: true, is_sealed, description, keeps_runs, ..request };
+        let when_full = when_full(body.when_full.as_deref())?;
+        self.add_members(caller, request, &members, when_full, &submission.trace).await.map(Added::into_response)
+    }
+
+    /// Returns whether a new batch needs [`AddTasks::keeps_runs`]. Before version 0.5, every batch keeps its runs.
+    fn keeps_runs(&self, asked: Option<OnRedrive>) -> ApiResult<bool> {
+        let (node, versions) = (self.shards.node(), self.shards.versions());
+        match asked {
+            Some(OnRedrive::Repeat) => versions.require(V0_5).map(|()| false),
+            Some(OnRedrive::Keep) if node.older(V0_5).is_none() => versions.require(V0_6).map(|()| true),
+            _ => Ok(self.shards.defaults().on_redrive == OnRedrive::Keep && node.behind(V0_6).is_none()),
+        }
     }
 
     /// Adds tasks to an open batch, or seals it.
@@ -100,8 +113,8 @@ impl Batches {
         let request = AddTasks { id: self.read_id(id)?, is_sealed, ..submission.request(caller, id) };
         let tasks = body.tasks.as_deref().unwrap_or_default();
         let _room = self.rooms.batches.reserve(parsed_bytes(tasks)).await?;
-        let members = parse_tasks(caller, tasks)?;
-        self.add_members(caller, request, &members, &submission.trace).await.map(Added::into_response)
+        let (members, when_full) = (parse_tasks(caller, tasks)?, when_full(body.when_full.as_deref())?);
+        self.add_members(caller, request, &members, when_full, &submission.trace).await.map(Added::into_response)
     }
 
     /// Checks tasks, and submits `request` with them and with the caller's tenant.
@@ -110,6 +123,7 @@ impl Batches {
         caller: Caller<'_>,
         request: AddTasks<'_>,
         members: &[Member<'_>],
+        when_full: Option<WhenFull>,
         trace: &TraceContext,
     ) -> ApiResult<Added> {
         let parts = members.iter().map(|member| member.check(&self.creator, caller, trace));
@@ -118,7 +132,8 @@ impl Batches {
         let tenant = caller.tenant();
         let change = Change { shards: &self.shards, tenant, id: request.id };
         let rules = change.adopt(Freshness::STALE).await?;
-        let (general, waits_for_room) = (&self.settings.policy, rules >= V0_5);
+        let wants_to_wait = when_full.unwrap_or(self.shards.defaults().when_full) == WhenFull::Wait;
+        let (general, waits_for_room) = (&self.settings.policy, wants_to_wait && rules >= V0_5);
         let admission = Admission { caller, members, parts: &parts, general, waits_for_room };
         // A batch frees its memory only when it ends, so a request that only seals it needs no room.
         if (request.is_new || !parts.is_empty())

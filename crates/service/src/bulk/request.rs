@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use api::json::{Object, Text};
+use api::v1::WhenFull;
 use api::v1::resources::{CancelMany, Lenient, PurgeDead, PurgeQueue, RedriveMany};
 use api::{ApiResult, Code, Problem};
 use base::Millis;
@@ -13,11 +14,12 @@ use config::settings::Names;
 use queue::bulk::steps::Plan;
 use queue::bulk::{BulkKind, Operation};
 use queue::outcome::State;
-use queue::version::{ALWAYS, V0_5, Version, WIDE_FILTER_SINCE};
+use queue::version::{ALWAYS, V0_5, V0_6, Version, WIDE_FILTER_SINCE};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::bulk::conditions::{Conditions, exclude_all_tasks};
+use crate::defaults::{Defaults, when_full};
 use crate::error::invalid_body;
 use crate::filter::FilterBuilder;
 use crate::tasks::{clears_saved, keeps_attempts};
@@ -91,11 +93,11 @@ impl Request {
     }
 
     /// Returns the text to store with the operation. `json` is the text from which this request was read.
-    pub(super) fn to_store<'a>(&self, json: &'a [u8]) -> ApiResult<Cow<'a, [u8]>> {
+    pub(super) fn to_store<'a>(&self, json: Cow<'a, [u8]>) -> ApiResult<Cow<'a, [u8]>> {
         if self.empty_list.is_none() {
-            return Ok(json.into());
+            return Ok(json);
         }
-        let mut request = parse_object(json)?;
+        let mut request = parse_object(&json)?;
         // The filter is the only object in a valid request, however its name is spelled.
         let fields = request.as_object_mut().into_iter().flat_map(Map::values_mut);
         fields.filter_map(Value::as_object_mut).for_each(exclude_all_tasks);
@@ -129,6 +131,13 @@ impl Scope<'_> {
             request.plan.clears_saved = clears;
             request.since = request.since.max(V0_5);
         }
+        let when_full = when_full(text("whenFull", body.when_full)?.as_deref())?;
+        let has_choice = when_full.is_some() || body.force.is_some();
+        request.plan.waits_for_room = when_full != Some(WhenFull::Refuse);
+        request.plan.force = flag("force", body.force)?;
+        // That is the redrive of version 0.4, which also has another order.
+        request.plan.is_checked = !request.plan.force || request.plan.waits_for_room || request.since >= V0_5;
+        request.since = if has_choice { V0_6 } else { request.since };
         request.plan.keep_attempts = keeps_attempts(text("attempts", body.attempts)?.as_deref())?;
         if let Some(Lenient(seconds)) = body.delay {
             let ms = seconds.map(|seconds| seconds * 1000.0);
@@ -193,6 +202,7 @@ impl Scope<'_> {
             delay: Millis(0),
             reason: String::new(),
             force: false,
+            waits_for_room: true,
             rate: rate.unwrap_or(self.default_rate()),
             dry_run,
             is_checked: true,
@@ -229,6 +239,19 @@ impl Scope<'_> {
 fn states_of(names: Option<Vec<String>>, allowed: &[State]) -> Option<BTreeSet<State>> {
     let state = |name: &String| State::from_name(name).filter(|state| allowed.contains(state));
     names?.iter().map(state).collect::<Option<BTreeSet<State>>>().filter(|states| !states.is_empty())
+}
+
+/// Writes the defaults into a redrive, so that every leader runs it alike.
+pub(super) fn with_defaults(json: &[u8], defaults: Defaults) -> ApiResult<Vec<u8>> {
+    let mut request = parse_object(json)?;
+    for (field, default) in [("force", Value::from(defaults.force)), ("whenFull", defaults.when_full.name().into())] {
+        let given = request.as_object().and_then(|all| all.keys().find(|name| name.eq_ignore_ascii_case(field)));
+        let name = given.map_or(field, String::as_str).to_owned();
+        if request[&name].is_null() {
+            request[&name] = default;
+        }
+    }
+    Ok(request.to_string().into_bytes())
 }
 
 /// Returns the request that redrives the dead and failed tasks of a batch. `json` has the other fields.
@@ -402,7 +425,7 @@ mod tests {
         let json = r#"{"Filter": {"ids": [], "created_before": "2100-01-01T00:00:00Z"}}"#;
         let request = read(BulkKind::DeadRedrive, None, json).expect("it is valid");
         assert_eq!(request.plan.filter.ids, Some(BTreeSet::new()));
-        let stored = request.to_store(json.as_bytes()).expect("it is valid");
+        let stored = request.to_store(json.as_bytes().into()).expect("it is valid");
         let as_older_releases_read_it = String::from_utf8_lossy(&stored).replace("[]", "null");
         let older = read(BulkKind::DeadRedrive, None, &as_older_releases_read_it).expect("it is valid");
         assert!(older.plan.filter.created.is_some_and(|range| range.is_empty()), "{as_older_releases_read_it}");

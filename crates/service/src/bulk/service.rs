@@ -13,11 +13,11 @@ use base::{Position, ShardId};
 use cluster::Freshness;
 use queue::Rejection;
 use queue::bulk::{BulkId, BulkKind, BulkState, Operation, operation_text};
-use queue::version::V0_5;
+use queue::version::{V0_5, V0_6};
 use tokio::sync::Notify;
 
 use crate::bulk::parts::{Whole, operation_to_api, read_all};
-use crate::bulk::request::{Bounds, Request};
+use crate::bulk::request::{Bounds, Request, with_defaults};
 use crate::bulk::{cleanup, held};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
@@ -96,7 +96,13 @@ impl Bulk {
         json: &'a [u8],
     ) -> ApiResult<NewOperation<'a>> {
         let command = command.map(|command| self.bounds.names.check(command)).transpose()?;
-        let mut request = Request::read(kind, caller.tenant(), command, json, &self.bounds)?;
+        // A stored redrive without these fields has the meaning of version 0.5, unless it is not checked.
+        let defaults = self.shards.defaults();
+        let has_other_defaults = kind == BulkKind::DeadRedrive && defaults.force;
+        let writes_defaults = has_other_defaults && self.shards.node().behind(V0_6).is_none();
+        let json: Cow<'_, [u8]> = if writes_defaults { with_defaults(json, defaults)?.into() } else { json.into() };
+        let mut request = Request::read(kind, caller.tenant(), command, &json, &self.bounds)?;
+        request.plan.is_checked &= !has_other_defaults || request.since >= V0_5;
         self.shards.check_running()?;
         self.shards.versions().require(request.since.max(request.plan.filter.fingerprint_since()))?;
         if let Some(member) = self.shards.node().behind(V0_5).filter(|_| request.since < V0_5) {

@@ -158,8 +158,7 @@ impl TaskCreator {
     /// The queue refuses the task, or the shard is not available.
     pub async fn create(&self, caller: Caller<'_>, create: &Create<'_>) -> ApiResult<(Position, CreateResult)> {
         let route = self.router.route(create);
-        if !self.router.tries_to_spread(route) {
-            let shard = route.shard_for(create);
+        if let Some(shard) = route.shard_for(create).filter(|_| !self.router.tries_to_spread(&route)) {
             if !create.webhook.is_empty() {
                 Box::pin(self.webhooks().prepare(shard)).await;
             }

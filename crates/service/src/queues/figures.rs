@@ -178,7 +178,7 @@ impl LiveFigures {
             cancelled_total: totals.cancelled,
             expired_total: totals.expired,
             shard: self.shards.home_of(tenant, command).0,
-            spread: stats.is_spread,
+            spread: stats.is_spread && !stats.has_returned,
             in_per_second: activity.rates.map(|[created, _]| PerSecond(created)),
             out_per_second: activity.rates.map(|[_, ended]| PerSecond(ended)),
             series: activity.series,

@@ -19,7 +19,7 @@ use crate::cursor::PageRequest;
 use crate::operations::{self, PolicyChange};
 use crate::queries;
 use crate::queues::listing;
-use crate::queues::policy_fields::{check_required, not_for_spread, policy_to_api, read_policy, topic_to_api};
+use crate::queues::policy_fields::{check_required, policy_to_api, read_policy, topic_to_api};
 use crate::queues::ranges::broken;
 use crate::queues::strict_json::{POLICY_PARTS, merge, read_strictly, read_whole_policy};
 use crate::queues::tenants::read_limits_of;
@@ -144,10 +144,16 @@ impl Policies {
         self.shards.check_running()?;
         let PolicyWrite { command, policy, shard } = write;
         let tenant = caller.tenant();
-        let set = SetPolicy { tenant, command, policy: policy.clone(), version, by: &caller.principal.subject };
+        let needs_home = policy.as_ref().is_some_and(|policy| !policy.allows_spreading());
+        let known = self.shards.spread_queue(tenant, command);
+        let was_spread = known.is_some_and(|queue| queue.spread.is_none_or(|spread| !spread.has_returned()));
+        let set = SetPolicy { tenant, command, policy, version, by: &caller.principal.subject };
         let (position, outcome) = self.shards.submit(shard, &operations::set_policy(set)).await?;
         if outcome.is_ok() {
             wait_for_parts(&self.shards, tenant, command, position).await?;
+        }
+        if outcome.is_ok() && needs_home && self.shards.count() > 1 {
+            self.warn_of_return(caller, command, was_spread).await;
         }
         let stored = |view, is_new| Some(StoredPolicy { topic: topic_to_api(tenant, command, &view), is_new });
         match outcome {
@@ -157,8 +163,24 @@ impl Policies {
             Err(mismatch @ Rejection::VersionMismatch { .. }) => Err(Box::new(
                 refusal(&mismatch).error(format!("queue topic \"{tenant}.{command}\" changed concurrently")),
             )),
-            Err(Rejection::IsSpread) => Err(not_for_spread(&policy.unwrap_or_default())),
             Err(rejection) => Err(refusal(&rejection)),
+        }
+    }
+
+    /// Says that a policy has returned a spread queue to its home, or that other shards still have its tasks.
+    async fn warn_of_return(&self, caller: Caller<'_>, command: &str, was_spread: bool) {
+        let (tenant, mut elsewhere) = (caller.tenant(), 0);
+        let home = self.shards.home_of(tenant, command);
+        for shard in self.shards.of_queue(tenant, command).filter(|shard| *shard != home) {
+            let part = self.shards.read(shard, queries::queue(tenant.clone(), command.into()), Freshness::STALE).await;
+            elsewhere += part.map_or(0, |(_, part)| part.depth.ready_total() + part.depth.delayed + part.depth.leased);
+        }
+        if was_spread || elsewhere > 0 {
+            let detail = format!(
+                "the queue is no longer spread, and new tasks go to its home shard; as long as other shards have its \
+                 tasks (now {elsewhere}), the limits and the order apply in each shard on its own"
+            );
+            caller.warnings.add("spread", detail);
         }
     }
 
@@ -197,7 +219,7 @@ impl Policies {
         let mut policy = read_policy(&topic.rules, command, self.settings.limits.payload_bytes_max)?;
         policy.spread = topic.spread.map(|spreads| if spreads { self.shards.count() } else { 0 });
         if topic.spread == Some(true) && !policy.allows_spreading() {
-            return Err(not_for_spread(&policy));
+            caller.warnings.add("spread", "spread has no effect while the policy has a limit that counts tasks");
         }
         if policy.spread == Some(1) {
             caller.warnings.add("spread", "spread has no effect, because the server has one shard");

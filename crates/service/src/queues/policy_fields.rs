@@ -115,27 +115,6 @@ pub(super) fn read_policy(topic: &TopicPolicy, name: &str, payload_most: usize) 
     })
 }
 
-/// Names the field for which a spread queue cannot have `policy`.
-pub(super) fn not_for_spread(policy: &QueuePolicy) -> Box<Problem> {
-    let WholePolicy { rules, spread } = policy_to_api(policy);
-    if spread == Some(false) {
-        let rule = "not be false, because the queue is spread, and repeated creations would miss their tasks; use a \
-                    queue with another name";
-        return broken("spread", rule);
-    }
-    let limits = [
-        ("limits.maxPending", rules.limits.max_pending),
-        ("limits.maxInFlight", rules.limits.max_in_flight),
-        ("limits.claimsPerMinute", rules.limits.claims_per_minute),
-        ("limits.claimIntervalSeconds", rules.limits.claim_interval_seconds),
-        ("limits.maxInFlightPerKey", rules.limits.max_in_flight_per_key),
-        ("limits.claimsPerMinutePerKey", rules.limits.claims_per_minute_per_key),
-        ("limits.claimIntervalSecondsPerKey", rules.limits.claim_interval_seconds_per_key),
-    ];
-    let field = limits.into_iter().find(|(_, value)| value.is_some()).map_or("maxConsumers", |(field, _)| field);
-    broken(field, "be absent for a spread queue, because no shard sees all its tasks; remove it, and limit the tenant")
-}
-
 /// Returns the policy of a queue with its version.
 pub(super) fn topic_to_api(tenant: &str, name: &str, view: &PolicyView) -> Topic {
     let time = |ms: u64| String::from_utf8_lossy(&api::time::format(ms)).into_owned();

@@ -8,6 +8,7 @@ use queue::version::Version;
 
 use crate::caller::Caller;
 use crate::create::check_outside_batch;
+use crate::defaults::Defaults;
 use crate::dialect;
 use crate::error::{MapField, invalid_body};
 use crate::schedules::cron::{self, Stated};
@@ -28,8 +29,13 @@ pub struct ScheduleFields<'a> {
     pub(super) task: CreateBody<'a>,
 }
 
-pub(super) fn read<'a>(caller: Caller<'_>, command: &'a str, body: &ScheduleBody<'a>) -> ApiResult<ScheduleFields<'a>> {
-    let rule = read_rule(body, caller.warnings)?;
+pub(super) fn read<'a>(
+    caller: Caller<'_>,
+    command: &'a str,
+    body: &ScheduleBody<'a>,
+    defaults: Defaults,
+) -> ApiResult<ScheduleFields<'a>> {
+    let rule = read_rule(body, defaults, caller.warnings)?;
     rule.parse()?;
     let missed = Missed::from_name(body.missed.as_deref().unwrap_or(Missed::Once.name()));
     let missed = missed.ok_or_else(|| invalid("missed", "missed must be once, all or skip"))?;
@@ -45,7 +51,7 @@ pub(super) fn read<'a>(caller: Caller<'_>, command: &'a str, body: &ScheduleBody
     Ok(ScheduleFields { rule: rule.encode(), since: rule.since(), missed, starts_batch, json, task })
 }
 
-fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText> {
+fn read_rule(body: &ScheduleBody<'_>, defaults: Defaults, warnings: &Warnings) -> ApiResult<RuleText> {
     if body.cron.is_some() && body.interval.is_some() {
         return Err(invalid("cron", "set either cron or intervalSeconds"));
     }
@@ -71,9 +77,10 @@ fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText
             Some("skip") => true,
             Some(_) => return Err(invalid("overlap", "overlap must be allow or skip")),
         },
-        counts_from_start: false,
+        counts_from_start: body.counts_from_start.unwrap_or(defaults.counts_from_start),
+        asks_for_start: body.counts_from_start,
     };
-    Ok(RuleText { counts_from_start: rule.starts_between_multiples(), ..rule })
+    Ok(RuleText { counts_from_start: rule.counts_from_start && rule.starts_between_multiples(), ..rule })
 }
 
 fn parse_task<'a>(caller: Caller<'_>, json: &'a str) -> ApiResult<CreateBody<'a>> {

@@ -46,6 +46,9 @@ pub(crate) struct RuleText {
     /// Whether the interval counts from the start and not from the Unix epoch. Set only if that changes the slots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) counts_from_start: bool,
+    /// The field `countsFromStart` of a request. No stored rule has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) asks_for_start: Option<bool>,
 }
 
 /// The slots of a cron expression or an interval.
@@ -65,8 +68,16 @@ enum When {
 impl RuleText {
     /// Returns the first version that can read the rule in its oldest form, which counts from the Unix epoch.
     pub(crate) fn since(&self) -> Version {
-        let RuleText { cron: _, interval_ms: _, time_zone: _, start_ms, end_ms, skips_overlap, counts_from_start: _ } =
-            self;
+        let RuleText {
+            cron: _,
+            interval_ms: _,
+            time_zone: _,
+            start_ms,
+            end_ms,
+            skips_overlap,
+            counts_from_start: _,
+            asks_for_start: _,
+        } = self;
         if start_ms.is_some() || end_ms.is_some() || *skips_overlap { TIMETABLE_SINCE } else { ALWAYS }
     }
 

@@ -88,7 +88,7 @@ impl Schedules {
         of: ScheduleRef<'a>,
         body: &ScheduleBody<'a>,
     ) -> ApiResult<ScheduleFields<'a>> {
-        request::read(caller, of.name.command, body)
+        request::read(caller, of.name.command, body, self.shards.defaults())
     }
 
     /// Checks the task of a new schedule.

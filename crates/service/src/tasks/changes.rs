@@ -9,11 +9,12 @@ use api::{ApiResult, Code, Problem};
 use base::Position;
 use cluster::Freshness;
 use queue::admission::{Demand, Pressure};
+use queue::batches::RedriveBar;
 use queue::idempotency::without_space;
 use queue::op::{Amend, Edit, Redrive};
 use queue::options::TaskMetadata;
 use queue::policy::ATTEMPTS_MAX;
-use queue::version::V0_5;
+use queue::version::{V0_5, V0_6};
 use queue::{Payload, Rejection, State, TaskId, TaskView, record};
 
 use crate::admission::Refusal;
@@ -32,6 +33,12 @@ use crate::{find, queries};
 /// How many times to read the record of an ended task and try to replace it, if it changes in between.
 const RECORD_TRIES: u32 = 3;
 
+const STEPS_CLEARED: &str =
+    "the saved steps were cleared and will run again, because the payload has changed and savedState is not keep";
+const STEPS_KEPT: &str =
+    "the task keeps the saved steps of its former payload, which will not run again; savedState clear removes them";
+const DETACHED: &str = "the task runs, but its batch does not count it, because the batch is cancelled or has \
+                        continued without it; to stop it, cancel the task itself";
 const CHILDREN_DISCARDED: &str = "any children that the task has added are discarded before it runs again, because \
                                   the payload has changed and savedState is not keep";
 const CHILDREN_KEPT: &str = "the task is a callback or has started before version 0.5, so its batch ignores the new \
@@ -77,8 +84,9 @@ impl Tasks {
         let payload = body.payload.map(|payload| checks::payload(payload.get(), limits)).transpose()?;
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
         let priority = body.priority.map(|Int(priority)| checks::nearest_priority(priority, caller.warnings));
+        let force = body.force.unwrap_or(self.shards.defaults().force);
         for _ in 0..RECORD_TRIES {
-            let (_, task) = self.current(caller, id).await?;
+            let (_, mut task) = self.current(caller, id).await?;
             if !has_ended(task.state) {
                 return Err(refusal(&Rejection::NotEnded));
             }
@@ -88,14 +96,18 @@ impl Tasks {
             self.shards.check_running()?;
             self.admit_payload(&task, payload).await?;
             let older_member = self.shards.node().behind(V0_5);
-            match &older_member {
-                None => self.check_batch(&task).await?,
+            let bar = match &older_member {
+                None => self.check_batch(&task, force).await?,
                 Some(member) if task.options.as_deref().is_some_and(has_redrive_rules) => {
                     warn_of_old_redrive("id", member, caller.warnings);
+                    None
                 }
-                Some(_) => {}
+                Some(_) => None,
+            };
+            if bar.is_some() {
+                TaskMetadata::detach(&mut Arc::make_mut(&mut task).options);
             }
-            let saved = SavedChange::of(&task, payload, clears);
+            let saved = self.saved_change(&task, payload, clears);
             let redrive = Redrive {
                 tenant: caller.tenant(),
                 task: id.key,
@@ -105,11 +117,15 @@ impl Tasks {
                 delay,
                 priority,
             };
-            let op = if older_member.is_some() { operations::redrive(redrive) } else { operations::readmit(redrive) };
+            let is_plain = force || older_member.is_some();
+            let op = if is_plain { operations::redrive(redrive) } else { operations::readmit(redrive) };
             match self.shards.submit(id.shard, &op).await? {
                 (position, Ok(task)) => {
                     saved.warn(caller.warnings);
-                    keep_payload(&self.shards, &task, payload, caller.warnings).await;
+                    match bar {
+                        Some(_) => caller.warnings.add("force", DETACHED),
+                        None => keep_payload(&self.shards, &task, payload, caller.warnings).await,
+                    }
                     return Ok((position, task));
                 }
                 (_, Err(Rejection::KeyConflict { first })) => return Err(key_taken(first)),
@@ -120,12 +136,17 @@ impl Tasks {
         Err(refusal(&Rejection::RecordChanged))
     }
 
-    /// Refuses a task whose batch does not allow its redrive.
-    async fn check_batch(&self, task: &TaskView) -> ApiResult<()> {
-        match redrive_bars(&self.shards, std::slice::from_ref(task)).await?.get(&task.id) {
+    /// Refuses a task whose batch does not allow its redrive. With `force`, returns the reason instead.
+    async fn check_batch(&self, task: &TaskView, force: bool) -> ApiResult<Option<RedriveBar>> {
+        match redrive_bars(&self.shards, std::slice::from_ref(task)).await?.remove(&task.id) {
+            Some(bar) if force => self.shards.versions().require(V0_6).map(|()| Some(bar)),
             Some(bar) => Err(Box::new(Problem::new(Code::BatchSealed, bar.reason()))),
-            None => Ok(()),
+            None => Ok(None),
         }
+    }
+
+    fn saved_change(&self, task: &TaskView, payload: Option<&[u8]>, asked: Option<bool>) -> SavedChange {
+        SavedChange::of(task, payload, asked, self.shards.defaults().saved_state)
     }
 
     /// Edits a task that is not leased, or a dead task before its redrive.
@@ -144,7 +165,7 @@ impl Tasks {
         self.shards.check_running()?;
         // The shard cannot compare payloads: the former one may be only in the checkpoint.
         let saved = match (clears, edit.payload) {
-            (None | Some(true), Some(_)) => SavedChange::of(&self.current(caller, id).await?.1, edit.payload, clears),
+            (None | Some(true), Some(_)) => self.saved_change(&self.current(caller, id).await?.1, edit.payload, clears),
             _ => SavedChange { clears: clears == Some(true), is_unasked: false, of_children: None },
         };
         let older_member = self.shards.node().behind(V0_5).filter(|_| clears.is_none());
@@ -152,7 +173,7 @@ impl Tasks {
         let op = if rewrites { operations::rewrite(edit.clone()) } else { operations::edit(edit.clone()) };
         match self.shards.submit(id.shard, &op).await? {
             (position, Ok(task)) => {
-                match older_member.filter(|_| saved.is_unasked) {
+                match older_member.filter(|_| saved.is_unasked && saved.clears) {
                     Some(member) => caller.warnings.add(
                         "savedState",
                         format!("the task keeps the saved steps of its former payload, because {member}"),
@@ -217,7 +238,7 @@ impl Tasks {
                 ));
             }
             self.admit_payload(&task, edit.payload).await?;
-            let saved = SavedChange::of(&task, edit.payload, clears);
+            let saved = self.saved_change(&task, edit.payload, clears);
             let record = &changed_record(&task, edit.payload, edit.max_attempts, saved);
             let amend =
                 Amend { tenant: edit.tenant, task: id.key, ended_at: task.ended_at.unwrap_or_default(), record };
@@ -278,18 +299,19 @@ pub(crate) fn clears_saved(choice: Option<&str>) -> ApiResult<Option<bool>> {
 #[derive(Clone, Copy)]
 struct SavedChange {
     clears: bool,
-    /// The task loses values, and the request has not asked for that.
+    /// The task has values of another payload, and the request has not said what becomes of them.
     is_unasked: bool,
     /// The warning about the children that it may have added.
     of_children: Option<&'static str>,
 }
 
 impl SavedChange {
-    /// Unless the request has `asked` to keep or clear it, the state is cleared if the payload changes.
-    fn of(task: &TaskView, payload: Option<&[u8]>, asked: Option<bool>) -> SavedChange {
+    /// Unless the request has `asked` to keep or clear it, `default` applies to the state if the payload changes.
+    fn of(task: &TaskView, payload: Option<&[u8]>, asked: Option<bool>, default: SavedStateChoice) -> SavedChange {
         let is_same =
             |new: &[u8]| matches!(&task.payload, Payload::Resident(old) if without_space(old) == without_space(new));
-        let clears = asked.unwrap_or_else(|| !payload.is_none_or(is_same));
+        let is_new = !payload.is_none_or(is_same);
+        let clears = asked.unwrap_or(is_new && default == SavedStateChoice::Clear);
         let has_values = task.options.as_ref().is_some_and(|options| !options.saved.is_empty());
         let part = task.options.as_ref().and_then(|options| options.batch.as_ref());
         let of_children = match part.filter(|_| clears && payload.is_some()) {
@@ -297,14 +319,12 @@ impl SavedChange {
             Some(_) => Some(CHILDREN_KEPT),
             None => None,
         };
-        SavedChange { clears, is_unasked: clears && has_values && asked.is_none(), of_children }
+        SavedChange { clears, is_unasked: is_new && has_values && asked.is_none(), of_children }
     }
 
     fn warn(self, warnings: &Warnings) {
         if self.is_unasked {
-            let detail = "the saved steps were cleared and will run again, because the payload has changed and \
-                          savedState is not keep";
-            warnings.add("savedState", detail);
+            warnings.add("savedState", if self.clears { STEPS_CLEARED } else { STEPS_KEPT });
         }
         if let Some(detail) = self.of_children {
             warnings.add("payload", detail);

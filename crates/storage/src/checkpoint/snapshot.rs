@@ -294,4 +294,11 @@ impl RowSource for Staged {
             Content::Rows(_) => None,
         }
     }
+
+    fn first_format(&mut self) -> Option<u32> {
+        match &mut self.content {
+            Content::File(file) => file.first_format(),
+            Content::Rows(_) => None,
+        }
+    }
 }

@@ -163,9 +163,12 @@ impl<'a> Batch<'a> {
             _ if part.standing == Standing::Skipped => self.end_skipped(number),
             (PartState::Started, false) => self.start(number),
             (cancelled, false) => {
+                if self.keeps_runs {
+                    self.note_start(number);
+                }
                 let part = &mut self.parts[number];
                 part.at = cancelled;
-                if self.edition == Edition::V0_5 {
+                if self.edition == Edition::V0_5 && !self.keeps_runs {
                     (part.standing, part.is_kept) = (Standing::Blocked, true);
                 }
             }

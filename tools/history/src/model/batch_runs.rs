@@ -70,7 +70,7 @@ impl<'a> Batch<'a> {
             is_child || self.counted().any(|other| other.is_kept) || !self.awaited().all(Part::has_completed);
         let is_kept = match part.when() {
             Some(When::Died) => false,
-            Some(_) => is_child || !self.is_settled(),
+            Some(_) => is_child || !(self.is_settled() || self.keeps_runs),
             None if part.after_all().is_some() && any_can_change => true,
             None => part.on.iter().any(|(on, _)| can_change(&self.parts[*on])),
         };
@@ -78,6 +78,7 @@ impl<'a> Batch<'a> {
         let part = &mut self.parts[number];
         (part.is_kept, part.has_stale_input) = (is_kept, false);
         (part.saw_success, part.saw_parts) = seen;
+        part.saw_run = self.run;
     }
 
     /// Supersedes or outdates a part if that is due. Returns whether the part has changed.
@@ -100,7 +101,9 @@ impl<'a> Batch<'a> {
     /// Outdates a callback task if the end that it has announced is over.
     pub(super) fn review_callback(&mut self, number: usize) {
         let part = &self.parts[number];
-        let is_over = self.counted().any(Part::runs) || part.saw_success != self.counted().all(Part::has_completed);
+        let has_continued =
+            self.counted().any(Part::runs) || part.saw_success != self.counted().all(Part::has_completed);
+        let is_over = if self.keeps_runs { part.saw_run != self.run } else { has_continued };
         if is_over && part.relies_on_inputs() && part.is_kept && !self.cancelled {
             self.outdate(number);
         }
@@ -115,7 +118,7 @@ impl<'a> Batch<'a> {
             self.outdate(number);
         } else if part.has_ended() && (is_outdated || part.is_left_out()) {
             part.at = PartState::Ended(State::Cancelled);
-        } else if had_ended && !part.has_failed() {
+        } else if had_ended && !part.has_failed() && !self.keeps_runs {
             self.revoke(number);
         }
     }

@@ -208,7 +208,7 @@ impl<'a> Model<'a> {
 
     /// A task has ended in `state`, or was redriven: its batch must learn about it.
     pub(super) fn tell_batch(&mut self, key: u64, state: Option<State>) {
-        let Some(part) = self.tasks[&key].options.batch.clone() else { return };
+        let Some(part) = self.tasks[&key].options.batch.clone().filter(|part| !part.is_detached) else { return };
         let tenant = (part.waits_for_room && state.is_none()).then(|| self.tasks[&key].tenant.into());
         let report = Report { task: Some(self.task(key)), state, tenant, ..Report::default() };
         self.report_part(&part, report);

@@ -7,8 +7,8 @@ use super::state::Model;
 use super::state::batch::{Batch, Edition, Residence};
 use super::state::part::{Part, PartState, Recognised, Scope};
 
-/// Maximum number of child batches whose tasks are compared with those of a request.
-const COMPARED_MAX: usize = 4;
+/// Maximum number of child batches whose tasks are compared with those of a request, before version 0.6 and since.
+const COMPARED_MAX: [usize; 2] = [4, 16];
 
 /// A child batch that may be the one in a request.
 struct Candidate {
@@ -65,6 +65,11 @@ impl<'a> Model<'a> {
         let batch = &self.batches[&id];
         let Some(all) = &request.recognition else { return Ok(batch.knows(request)?.then_some(Outcome::Done)) };
         let equal = candidates(batch, request).into_iter().find(|child| child.known.identity == child.asked.identity);
+        let is_created =
+            |child: &Candidate| all.saved.is_some() && child.id == request.id && batch.has_recorded(request);
+        let equal = equal.or_else(|| candidates(batch, request).into_iter().find(is_created));
+        let own = alike(batch, request).into_iter().filter(|child| child.known.belongs_to(request, all));
+        let equal = equal.or_else(|| own.min_by_key(|child| child.known.attempt != all.attempt));
         if let Some(child) = equal.filter(|_| is_by_content(all)) {
             self.change_batch(id, |batch| batch.parts[child.number].recognised = Some(child.asked));
             return Ok(Some(Outcome::Added(Addition::Done { id: child.id, has_discarded: false })));
@@ -79,17 +84,32 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the child batch that has the key of a request, or that comes from another attempt and only lacks tasks.
+    /// Since version 0.6, the only one that shares a task also counts.
     fn find_child(&self, request: &AddTasks<'a>, all: &Recognition, parent: &Batch<'a>) -> Option<Candidate> {
         let has_key = !is_by_content(all);
         let is_contained = |batch: &Batch<'_>| {
             let given = batch.parts.iter().filter(|part| part.recognised.is_some() && part.scope.is_none());
             given.count() == compare(batch, all).into_iter().filter(|is_same| *is_same).count()
         };
-        let is_free = |child: &Candidate| has_key || child.known.attempt != all.attempt;
-        candidates(parent, request).into_iter().filter(is_free).take(COMPARED_MAX).find(|child| {
+        let mut open: Vec<Candidate> = Vec::new();
+        for child in candidates(parent, request).into_iter().chain(alike(parent, request)) {
+            let is_free = has_key || (child.known.attempt != all.attempt && !child.known.is_older_than(all));
+            if is_free && open.iter().all(|other| other.id != child.id) {
+                open.push(child);
+            }
+        }
+        open.truncate(COMPARED_MAX[usize::from(all.saved.is_some())]);
+        let sharing = |child: &Candidate| {
             let resident = self.batches.get(&child.id).filter(|batch| batch.residence == Residence::Resident);
-            has_key || self.is_dormant(child.id) || resident.is_some_and(is_contained)
-        })
+            resident.filter(|batch| !compare(batch, all).is_empty())
+        };
+        let is_it =
+            |child: &Candidate| has_key || self.is_dormant(child.id) || sharing(child).is_some_and(is_contained);
+        if let Some(place) = open.iter().position(is_it) {
+            return Some(open.swap_remove(place));
+        }
+        open.retain(|child| sharing(child).is_some());
+        if open.len() == 1 && all.saved.is_some() { open.pop() } else { None }
     }
 
     fn is_dormant(&self, id: BatchId) -> bool {
@@ -118,7 +138,11 @@ impl<'a> Model<'a> {
         let identity = if is_by_content(all) { child.asked.identity } else { child.known.identity };
         let has_discarded = identity != child.asked.identity || compare(batch, all).contains(&false);
         let parts = batch.new_parts(request, None)?;
-        if !parts.is_empty() {
+        if parts.is_empty() && all.saved.is_some() {
+            self.change_batch(id, |parent| {
+                parent.parts[child.number].recognised = Some(Recognised { identity, ..child.asked });
+            });
+        } else if !parts.is_empty() {
             self.check_batch_limits(batch, &parts)?;
             self.change_batch(id, |parent| {
                 let part = &mut parent.parts[child.number];
@@ -146,7 +170,8 @@ impl<'a> Model<'a> {
             return Err(Rejection::BatchLimit(BatchLimit::Depth));
         }
         let place = (id, parent.parts.len() as u32);
-        let child = Batch { parent: Some(place), depth: parent.depth + 1, ..Batch::new(request, self.index) };
+        let (depth, keeps_runs) = (parent.depth + 1, parent.keeps_runs);
+        let child = Batch { parent: Some(place), depth, keeps_runs, ..Batch::new(request, self.index) };
         let is_discarded = parent.is_discarded(scope);
         let parts = if is_discarded { Vec::new() } else { child.new_parts(request, None)? };
         let recognised = anchors(request).into_iter().find(|asked| parent.recognise(asked.identity.key).is_none());
@@ -177,7 +202,7 @@ fn added(request: &AddTasks<'_>, has_discarded: bool) -> Outcome {
 /// Returns the identities that the child batch of a request can have. Without a key, each of its tasks gives it one.
 fn anchors(request: &AddTasks<'_>) -> Vec<Recognised> {
     let Some(all) = &request.recognition else { return Vec::new() };
-    let asked = |identity| Recognised { identity, attempt: all.attempt, request: request.body };
+    let asked = |identity| Recognised::new(identity, request, all);
     match all.batch {
         None => Vec::new(),
         Some(ChildMatch::Key(whole)) => vec![asked(whole)],
@@ -195,9 +220,25 @@ fn is_by_content(all: &Recognition) -> bool {
 fn candidates(parent: &Batch<'_>, request: &AddTasks<'_>) -> Vec<Candidate> {
     let candidate = |asked: Recognised| {
         let (number, known) = parent.recognise(asked.identity.key)?;
+        let asked = Recognised { saved: known.saved, frame: known.frame, ..asked };
         Some(Candidate { id: parent.parts[number].child?, number, known, asked })
     };
     anchors(request).into_iter().filter_map(candidate).collect()
+}
+
+/// Returns the child batches of the same run that have the frame of a request.
+fn alike(parent: &Batch<'_>, request: &AddTasks<'_>) -> Vec<Candidate> {
+    let new = anchors(request).pop().filter(|new| new.frame.is_some());
+    let scope = request.parent.zip(request.recognition.as_ref()).map(|(adder, all)| (adder.number as usize, all.run));
+    let candidate = |(number, part): (usize, &Part<'_>)| {
+        let (new, known) =
+            new.zip(part.recognised).filter(|(new, known)| new.frame == known.frame && part.scope == scope)?;
+        let identity = Identity { content: new.identity.content, ..known.identity };
+        Some(Candidate { id: part.child?, number, known, asked: Recognised { identity, saved: known.saved, ..new } })
+    };
+    let mut all: Vec<Candidate> = parent.parts.iter().enumerate().filter_map(candidate).collect();
+    all.sort_by_key(|child| (child.known.attempt, u128::from_le_bytes(child.known.request) as u64));
+    all
 }
 
 /// Returns for each task that the batch has already whether its content is the same.

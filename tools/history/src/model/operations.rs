@@ -172,11 +172,13 @@ impl<'a> Model<'a> {
         }
         let StepItems { actions, barred, counted } = StepItems::of(step);
         self.wrong = self.check_step(place, &actions, &step.samples);
+        let Plan { is_checked, waits_for_room, .. } = self.operations[place].plan;
+        let waits = is_checked && waits_for_room;
         let mut changed = 0;
         let mut skipped = 0;
         let mut items = Vec::new();
         for item in &actions {
-            let Some(answer) = self.apply_item(item) else { break };
+            let Some(answer) = self.apply_item(item, waits) else { break };
             *(if matches!(answer, Outcome::Rejected(_)) { &mut skipped } else { &mut changed }) += 1;
             items.push((item.clone(), answer));
         }
@@ -212,13 +214,12 @@ impl<'a> Model<'a> {
     }
 
     /// Returns `None` if the step ends before this item, because there is no room for its task.
-    fn apply_item(&mut self, item: &Op<'a>) -> Option<Outcome> {
+    fn apply_item(&mut self, item: &Op<'a>, waits: bool) -> Option<Outcome> {
         if let Op::Edit(edit) | Op::Rewrite(edit) = item
             && self.view(edit.task).is_none_or(|view| view.state != State::Delayed)
         {
             return Some(Outcome::Rejected(Rejection::RecordChanged));
         }
-        let waits = matches!(item, Op::Readmit(_));
         match self.apply_one(item) {
             Err(Rejection::QueueFull | Rejection::TaskQuota { .. } | Rejection::ByteQuota { .. }) if waits => None,
             result => Some(result.unwrap_or_else(Outcome::Rejected)),
@@ -271,7 +272,7 @@ impl<'a> Model<'a> {
                 };
                 // If the task has changed since, the redrive has no effect.
                 self.view(redrive.task).filter(|view| view.ended_at == Some(redrive.ended_at)).is_none_or(is_of)
-                    && matches!(item, Op::Readmit(_)) == readmits
+                    && matches!(item, Op::Readmit(_)) == (readmits && !force)
                     && *redrive == Redrive { tenant, keep_attempts, delay, priority, ..*redrive }
             }
             (BulkKind::DeadRedrive, Op::Edit(edit) | Op::Rewrite(edit)) if readmits => {

@@ -6,7 +6,7 @@ use base::rng::mix_all;
 use base::{Millis, ShardId};
 use queue::op::{Create, CreationKey, SetPolicy};
 use queue::queue_policy::QueuePolicy;
-use queue::spread::{Mirror, MirroredPause, Spread};
+use queue::spread::{Mirror, MirroredPause, SessionMarks, Spread};
 use queue::{Op, Outcome, Rejection};
 
 use super::state::{Model, Queue};
@@ -21,29 +21,62 @@ impl<'a> Model<'a> {
     /// Rejects a task that belongs to another shard. A repeat never does: it would create a second task there.
     pub(super) fn check_shard(&self, create: &Create<'a>) -> Result<(), Rejection> {
         let Some(spread) = self.spread.get(&(create.tenant, create.command)) else { return Ok(()) };
-        let shard = match create.key {
-            _ if matches!(self.answer_of_session(create), Some(Ok(_))) => self.shard,
-            _ if create.options.as_ref().is_some_and(|options| options.ordering_key.is_some()) => spread.home,
-            None => self.shard,
-            Some(CreationKey::Session { key, .. })
-                if key.session > spread.last_session || key.sequence > spread.last_sequence =>
-            {
-                let count = if key.sequence < 1 << 32 { key.sequence } else { key.sequence >> 32 };
-                let id = u128::from_be_bytes(key.session);
-                let first = mix_all(&[(id >> 64) as u64, id as u64]);
-                ShardId((first.wrapping_add(count / 128) % u64::from(spread.shards)) as u16)
-            }
-            Some(_) => spread.home,
+        let options = create.options.as_deref();
+        let session = match create.key {
+            Some(CreationKey::Session { key, .. }) if options.is_none_or(|all| all.ordering_key.is_none()) => Some(key),
+            _ => None,
         };
-        if shard == self.shard { Ok(()) } else { Err(Rejection::WrongShard) }
+        let of_session = session.map(|key| {
+            let count = if key.sequence < 1 << 32 { key.sequence } else { key.sequence >> 32 };
+            let id = u128::from_be_bytes(key.session);
+            let first = mix_all(&[(id >> 64) as u64, id as u64]);
+            ShardId((first.wrapping_add(count / 128) % u64::from(spread.shards)) as u16)
+        });
+        let is_new =
+            session.is_some_and(|key| key.session > spread.last_session || key.sequence > spread.last_sequence);
+        let has_keys = create.key.is_some() || options.is_some_and(|all| all.ordering_key.is_some());
+        let shard = match of_session {
+            _ if spread.moves % 2 == 1 => spread.home,
+            Some(shard) if is_new => shard,
+            _ if has_keys => spread.home,
+            _ => self.shard,
+        };
+        // After a move, the shard of the session may have the task.
+        let needs_proof = spread.moves > 0 && of_session.is_some_and(|former| former != shard);
+        let has_proof = options.is_some_and(|all| all.absent_after_moves == Some(spread.moves));
+        let is_repeat = match self.answer_of_session(create) {
+            Some(answer) => answer.is_ok() || spread.moves > 0,
+            None => false,
+        };
+        if is_repeat || (shard == self.shard && (has_proof || !needs_proof)) {
+            Ok(())
+        } else {
+            Err(Rejection::WrongShard)
+        }
     }
 
     pub(super) fn spread_by_policy(&mut self, queue: Queue<'a>, rules: &QueuePolicy) -> Result<(), Rejection> {
-        if self.spread.contains_key(&queue) && needs_one_shard(rules) {
-            return Err(Rejection::IsSpread);
+        let shards = if needs_one_shard(rules) { 0 } else { rules.spread.unwrap_or(0) };
+        let Some(before) = self.spread.get(&queue).copied() else {
+            self.begin_spreading(queue, shards);
+            return Ok(());
+        };
+        let moves = if before.moves % 2 == 1 { shards > 0 } else { needs_one_shard(rules) };
+        if moves && before.home == self.shard {
+            if !self.has_adopted {
+                return Err(Rejection::IsSpread);
+            }
+            let (session, sequence) = self.highest_session(queue.0);
+            let (last_session, last_sequence) = (session.max(before.last_session), sequence.max(before.last_sequence));
+            self.spread.insert(queue, Spread { last_session, last_sequence, moves: before.moves + 1, ..before });
         }
-        self.begin_spreading(queue, rules.spread.unwrap_or(0));
         Ok(())
+    }
+
+    fn highest_session(&self, of: &str) -> SessionMarks {
+        let sessions = self.sessions.iter().filter(|((tenant, _), session)| *tenant == of && self.lease < session.ends);
+        let last_session = sessions.clone().map(|((_, id), _)| *id).max().unwrap_or_default();
+        (last_session, sessions.flat_map(|(_, session)| session.tasks.keys().copied()).max().unwrap_or_default())
     }
 
     pub(super) fn spread_if_new(&mut self, queue: Queue<'a>, shards: u16) -> Outcome {
@@ -59,11 +92,8 @@ impl<'a> Model<'a> {
             return false;
         }
         self.open(queue);
-        let sessions =
-            self.sessions.iter().filter(|((tenant, _), session)| *tenant == queue.0 && self.lease < session.ends);
-        let last_session = sessions.clone().map(|((_, id), _)| *id).max().unwrap_or_default();
-        let last_sequence = sessions.flat_map(|(_, session)| session.tasks.keys().copied()).max().unwrap_or_default();
-        self.spread.insert(queue, Spread { home: self.shard, shards, last_session, last_sequence });
+        let (last_session, last_sequence) = self.highest_session(queue.0);
+        self.spread.insert(queue, Spread { home: self.shard, shards, last_session, last_sequence, moves: 0 });
         true
     }
 

@@ -679,6 +679,7 @@ pub(crate) fn plan(tenant: &str, kind: BulkKind) -> Plan {
         force: false,
         rate: 1,
         dry_run: false,
+        waits_for_room: true,
         is_checked: false,
     }
 }

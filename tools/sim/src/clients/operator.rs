@@ -141,6 +141,7 @@ fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
         rate: 20 + rng.below(480),
         dry_run: rng.one_in(5),
         clears_saved: readmits && rng.one_in(3),
+        waits_for_room: !number.is_multiple_of(4),
         is_checked,
     };
     let mut id = BulkId::default();

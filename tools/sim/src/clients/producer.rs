@@ -8,6 +8,7 @@ use queue::idempotency::SessionKey;
 use queue::op::{Create, ReadyAt};
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::OwnBackoff;
+use queue::spread::Spread;
 use queue::{BackoffPolicy, Op, Outcome, Rejection, codec};
 
 use crate::clients::requests::payload;
@@ -83,7 +84,7 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
         bytes
     };
     let creations: Vec<Vec<u8>> = (0..count as usize).map(create).collect();
-    send(world, by, shard, &creations, 0);
+    send(world, by, shard, &creations, 0, None);
     true
 }
 
@@ -95,19 +96,21 @@ fn session_key(by: Requester, sequence: u64) -> SessionKey {
 
 /// Sends encoded creations. Those with keys are sent again if there is no answer. In a spread queue, the first one
 /// selects the shard, which must reject the others if they do not belong there.
-fn send(world: &mut World, by: Requester, home: ShardId, creations: &[Vec<u8>], repeats: u32) {
-    let ops: Vec<Op<'_>> = creations.iter().map(|op| codec::decode(op).expect("it was encoded")).collect();
+fn send(world: &mut World, by: Requester, home: ShardId, creations: &[Vec<u8>], repeats: u32, asked: Option<Spread>) {
+    let mut ops: Vec<Op<'_>> = creations.iter().map(|op| codec::decode(op).expect("it was encoded")).collect();
     let has_keys = ops.iter().all(|op| matches!(op, Op::Create(create) if create.key.is_some()));
-    let Some(Op::Create(first)) = ops.first() else { return };
+    let Some(Op::Create(first)) = ops.first_mut() else { return };
     let again = creations.to_vec();
     let tenant = first.tenant.to_owned();
-    let shard = world.route(first, home);
+    let (shard, asked) = world.route(first, home, asked);
     world.submit(by, shard, &ops, None, move |world, outcomes| {
         outcomes.iter().for_each(|outcome| note_created(world, &tenant, outcome));
         world.reach_if(&[(shard != home && matches!(outcomes.first(), Some(Outcome::Created(_))), "spread-task")]);
+        let asked = asked.filter(|_| matches!(outcomes.first(), Some(Outcome::Rejected(Rejection::WrongShard))));
         // Some keys are used again after a success.
-        if has_keys && repeats < REPEATS_MAX && (outcomes.is_empty() || world.clients.rng.one_in(4)) {
-            world.then(by.client, move |world, by| send(world, by, home, &again, repeats + 1));
+        if has_keys && repeats < REPEATS_MAX && (outcomes.is_empty() || asked.is_some() || world.clients.rng.one_in(4))
+        {
+            world.then(by.client, move |world, by| send(world, by, home, &again, repeats + 1, asked));
         }
     });
 }

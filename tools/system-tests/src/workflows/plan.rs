@@ -37,6 +37,8 @@ pub(super) struct Features {
     pub(super) short_retention: bool,
     /// The attempts of a task differ in the number and the spelling of their children.
     pub(super) changing_children: bool,
+    /// A task saves how many tasks it has added, and its next attempt continues behind them.
+    pub(super) cursors: bool,
     pub(super) ended_callback: bool,
     pub(super) edits: bool,
     pub(super) cancellations: bool,
@@ -65,6 +67,7 @@ impl Features {
             ordering: has(),
             unique_keys: has(),
             expiry: has(),
+            cursors: new_requests && seed % 8 < 4,
             max_pending: (limits_queues && rng.one_in(2)).then(|| between(rng, 1, 3)),
             max_tasks: (limits_tenant && rng.one_in(2)).then(|| between(rng, 1, 4)),
         }

@@ -1,5 +1,7 @@
 //! The actions of workers. They compute their results only from what the server gives them.
 
+use std::ops::Range;
+
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
@@ -73,16 +75,15 @@ fn check_grant(trial: &Trial, grant: &Value) -> Result<()> {
 }
 
 fn fail(trial: &mut Trial, task: &Task) -> Result<()> {
+    save_edition(trial, task)?;
     if let Some(children) = trial.plan.steps[task.step].children.clone() {
         let all = children.group.steps.len();
-        // Without a key, a child batch is recognised only if it has not lost a task.
-        let least = if children.is_batch && !children.has_keys { trial.history.run(&task.id)?.added.max(1) } else { 1 };
-        let count = if trial.plan.features.changing_children { between(&mut trial.rng, least, all) } else { all };
-        add_children(trial, task, &children, count)?;
-    }
-    if trial.plan.features.edits {
-        report(trial, task, "save", json!({ "state": { "edition": task.edition } }))?;
-        trial.history.run(&task.id)?.saved = Some(task.edition);
+        let count = if trial.plan.features.changing_children { between(&mut trial.rng, 1, all) } else { all };
+        let has_added = add_children(trial, task, &children, count)?;
+        let is_whole = count == trial.history.run(&task.id)?.added;
+        if trial.plan.features.cursors && has_added && is_whole && !children.is_batch && trial.rng.one_in(2) {
+            report(trial, task, "save", json!({ "state": { "next": count } }))?;
+        }
     }
     let (verb, body) = match trial.rng.below(4) {
         0 => ("result", json!({ "status": "FAILED", "error": "planned" })),
@@ -94,7 +95,17 @@ fn fail(trial: &mut Trial, task: &Task) -> Result<()> {
     trial.settle()
 }
 
+/// Saves the first step of each attempt.
+fn save_edition(trial: &mut Trial, task: &Task) -> Result<()> {
+    if trial.plan.features.edits {
+        report(trial, task, "save", json!({ "state": { "edition": task.edition } }))?;
+        trial.history.run(&task.id)?.saved = Some(task.edition);
+    }
+    Ok(())
+}
+
 fn complete(trial: &mut Trial, task: &Task) -> Result<()> {
+    save_edition(trial, task)?;
     let step = trial.plan.steps[task.step].clone();
     if let Some(children) = &step.children {
         add_children(trial, task, children, children.group.steps.len())?;
@@ -143,14 +154,19 @@ fn value_of(item: &Value, missing: &mut Vec<String>) -> u64 {
     number(&item["result"]["n"])
 }
 
-/// Adds the first `count` steps of `children`. The oracle finds lost children, and this function doubled ones.
-fn add_children(trial: &mut Trial, task: &Task, children: &Children, count: usize) -> Result<()> {
-    let request = children_request(trial, task, children, count);
+/// Adds the steps of `children` from the saved cursor up to `count`. Returns whether the server has accepted any. The
+/// oracle finds lost children, and this function doubled ones.
+fn add_children(trial: &mut Trial, task: &Task, children: &Children, count: usize) -> Result<bool> {
+    let places = number(&trial.grants[&task.id]["savedState"]["next"]) as usize..count;
+    if places.is_empty() {
+        return Ok(false);
+    }
+    let request = children_request(trial, task, children, places);
     let run = trial.history.run(&task.id)?;
     let batch = match trial.api.offer("POST", &format!("/tasks/{}/children", task.id), &request)? {
         Ok(batch) => batch,
         // The oracle checks that this run does not count.
-        Err(refusal) if refusal["code"] == "batch_sealed" => return Ok(()),
+        Err(refusal) if refusal["code"] == "batch_sealed" => return Ok(false),
         Err(refusal) if is_for_limit(&refusal) => return Err(Property::Limits.violated(refusal.to_string())),
         Err(refusal) if run.added > 0 => return Err(Property::Children.violated(refusal.to_string())),
         Err(refusal) => bail!("the children of step {} were refused: {refusal}", task.step),
@@ -164,12 +180,14 @@ fn add_children(trial: &mut Trial, task: &Task, children: &Children, count: usiz
     let before = trial.view.members().count();
     trial.settle()?;
     let added = trial.view.members().count().saturating_sub(before);
-    Property::Children.check(added <= new, || format!("step {} has {new} new children, but added {added}", task.step))
+    Property::Children
+        .check(added <= new, || format!("step {} has {new} new children, but added {added}", task.step))?;
+    Ok(true)
 }
 
-fn children_request(trial: &mut Trial, task: &Task, children: &Children, count: usize) -> String {
+fn children_request(trial: &mut Trial, task: &Task, children: &Children, places: Range<usize>) -> String {
     let mut tasks = Vec::new();
-    for &step in children.group.steps[..count].iter().chain(&children.group.last) {
+    for &step in children.group.steps[places].iter().chain(&children.group.last) {
         let mut child = trial.plan.task(step);
         if children.has_keys {
             child["key"] = json!(name(step));

@@ -13,7 +13,7 @@ use crate::json::Member;
 use crate::json_object;
 use crate::time::Time;
 use crate::v1::limits::PRIORITY_MAX;
-use crate::v1::requests::{RedriveAttempts, SavedStateChoice};
+use crate::v1::requests::{RedriveAttempts, SavedStateChoice, WhenFull};
 
 /// An operation on many tasks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -39,7 +39,8 @@ pub struct Operation<Name: Default = &'static str> {
     pub changed: u64,
     /// The number of tasks that it could not change.
     pub skipped: u64,
-    /// The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `payloadTooLarge` or `tooManyQueues`.
+    /// The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `full`,
+    /// `payloadTooLarge` or `tooManyQueues`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub skipped_by: BTreeMap<String, u64>,
     /// The number of changed tasks that belong to a batch, if there are any.
@@ -138,6 +139,11 @@ json_object! {
         /// Whether to `keep` or `clear` the saved state. The default is `keep`.
         #[schemars(with = "Option<SavedStateChoice>")]
         saved_state: Lenient<String> = "savedState",
+        /// Whether to ignore unique keys, ordering keys, the size of payloads and the state of batches.
+        force: Lenient<bool> = "force",
+        /// Whether to `wait` for room in a full queue, or to `refuse` and so skip the task.
+        #[schemars(with = "Option<WhenFull>")]
+        when_full: Lenient<String> = "whenFull",
         /// The delay until the tasks become ready.
         #[schemars(range(min = 0))]
         delay: Lenient<f64> = "delaySeconds",

@@ -57,7 +57,7 @@ pub struct Queue {
     pub expired_total: u64,
     /// The shard that stores the queue. For a spread queue, the one with its policy and its keys.
     pub shard: u16,
-    /// Whether its tasks are spread over all shards.
+    /// Whether its new tasks are spread over all shards.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub spread: bool,
     /// New tasks per second, over the last 10 seconds.

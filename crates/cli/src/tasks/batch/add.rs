@@ -28,8 +28,8 @@ const AT_FIRST_LINE: &str = " at line 1 column ";
 
 #[derive(Args)]
 pub(crate) struct CreateArgs {
-    /// JSON object with `tasks`, `callbacks`, `name`, `labels` and `open`, a file that has it, or `-` for
-    /// standard input.
+    /// JSON object with `tasks`, `callbacks`, `name`, `labels`, `open`, `whenFull` and `onRedrive`, a file that has
+    /// it, or `-` for standard input.
     #[arg(value_name = "JSON|FILE", default_value = "-")]
     pub(super) batch: String,
     /// Key with which a repetition of the command returns the same batch.
@@ -43,7 +43,7 @@ pub(crate) struct CreateArgs {
 pub(crate) struct AddArgs {
     #[command(flatten)]
     pub(super) target: BatchArgs,
-    /// JSON object with `tasks` and `seal`, a file that has it, or `-` for standard input.
+    /// JSON object with `tasks`, `seal` and `whenFull`, a file that has it, or `-` for standard input.
     #[arg(value_name = "JSON|FILE", default_value = "-")]
     pub(super) tasks: String,
     /// Read one task from each line of standard input, and add them in as many requests as they need.
@@ -52,6 +52,9 @@ pub(crate) struct AddArgs {
     /// Maximum number of lines in a request. The default is 1000.
     #[arg(long, value_name = "LINES", requires = "lines", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     part_size: Option<u16>,
+    /// Whether the tasks of --lines wait for room in a full queue, or are refused.
+    #[arg(long, value_name = "CHOICE", requires = "lines", value_parser = ["wait", "refuse"])]
+    when_full: Option<String>,
     /// Key with which a repetition of the command adds no task twice, and continues an interrupted list.
     #[arg(long, value_name = "KEY")]
     pub(super) idempotency_key: Option<String>,
@@ -104,7 +107,8 @@ pub(super) async fn add_lines(client: Client, args: &AddArgs) -> Result<(), Comm
             has_room
         };
         let tasks: Vec<&str> = rest.iter().map(|line| &*line.json).take(part_size).take_while(has_room).collect();
-        let body = format!("{{\"tasks\":[{}]}}", tasks.join(","));
+        let when_full = args.when_full.as_ref().map(|choice| format!(r#","whenFull":"{choice}""#)).unwrap_or_default();
+        let body = format!("{{\"tasks\":[{}]{when_full}}}", tasks.join(","));
         let key_of_part = format!("{key}/{}", lines.len() - rest.len());
         let answer = change(&client, &target.path("/tasks"), body, &key_of_part).await.map_err(|error| {
             output::note(&format!(

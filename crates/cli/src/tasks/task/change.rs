@@ -44,6 +44,10 @@ pub(crate) struct EditArgs {
 pub(crate) struct RedriveOneArgs {
     #[command(flatten)]
     input: InputArgs,
+    /// Ignore unique keys, ordering keys, the size of payloads and the state of batches.
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true)]
+    force: Option<bool>,
     #[command(flatten)]
     task: TaskArgs,
 }
@@ -54,7 +58,8 @@ struct InputArgs {
     /// New payload: any JSON value except null, or `-` for standard input.
     #[arg(long, value_name = "JSON")]
     payload: Option<String>,
-    /// Keep or clear the saved steps. Default: clear them if the payload changes.
+    /// Keep or clear the saved steps. Default: clear them if the payload changes, unless the server has the defaults
+    /// of 0.4.
     #[arg(long, value_name = "CHOICE", value_parser = ["keep", "clear"])]
     saved_state: Option<String>,
 }
@@ -94,13 +99,13 @@ pub(super) async fn cancel_many(client: Client, args: &CancelManyArgs) -> Result
     run_bulk(&client, "/v1/codeq/tasks/cancel", &args.bulk, &filter, &options).await
 }
 
-pub(super) fn redrive(RedriveOneArgs { input, task }: &RedriveOneArgs) -> ExitCode {
+pub(super) fn redrive(RedriveOneArgs { input, force, task }: &RedriveOneArgs) -> ExitCode {
     let payload = match input.payload.as_deref().map(|text| read_json("payload", text)).transpose() {
         Ok(payload) => payload,
         Err(error) => return failed(&format!("{error:#}")),
     };
     let saved_state = input.saved_state.as_deref().map(Text::from);
-    let body = RedriveBody { payload: payload.as_deref(), saved_state, ..RedriveBody::default() };
+    let body = RedriveBody { payload: payload.as_deref(), saved_state, force: *force, ..RedriveBody::default() };
     post(Side::Producer, task, "/redrive", &body, Repeat::IfDefinite)
 }
 

@@ -9,10 +9,10 @@ use base::{ScheduleTime, ShardId};
 use crate::features::batches::header::Header;
 use crate::features::batches::known::Known;
 use crate::features::batches::names::{Names, Scope};
-use crate::features::batches::part::{Asker, HeldResult, Part, PartSums, Recognised, Stage};
+use crate::features::batches::part::{HeldResult, Part, PartSums, Recognised, Stage};
 use crate::features::batches::usage::Usage;
 use crate::format::create::{encoded_creation, plain_creation};
-use crate::types::batches::{AddTasks, BatchState, IfFailed, PartRun, Report, RoomLimit, Standing};
+use crate::types::batches::{AddTasks, BatchState, IfFailed, Report, RoomLimit, Standing};
 use crate::types::options::StoredResult;
 use crate::types::rejection::Rejection;
 use crate::types::task_state::State;
@@ -127,17 +127,15 @@ impl Batch {
 
     /// Returns for each identity in a request the part that stands for it. `None`: the task is new.
     pub(super) fn find_children(&self, request: &AddTasks<'_>) -> Vec<Option<u32>> {
-        self.known.find(request, &self.parts)
+        self.known.find(request, &self.parts, self.has_recorded(request))
     }
 
-    /// Whether a task has a child batch for which only its other attempts have asked.
-    pub(super) fn has_unclaimed_batch(&self, adder: PartRun, asker: Asker) -> bool {
-        self.known.free(adder, None, asker).next().is_some()
+    pub(super) fn has_recorded(&self, request: &AddTasks<'_>) -> bool {
+        self.request(&request.key) == Some(&request.body)
     }
 
-    /// See [`Known::has_unclaimed_sibling`].
-    pub(super) fn has_unclaimed_sibling(&self, part: &Part) -> bool {
-        self.known.has_unclaimed_sibling(part)
+    pub(super) fn known(&self) -> &Known {
+        &self.known
     }
 
     /// Records who has asked for a part, and with which content.
@@ -297,7 +295,7 @@ impl Batch {
         let mut names: BTreeMap<&str, u32> = BTreeMap::new();
         let mut parts = Vec::with_capacity(request.tasks.len());
         let recognition = request.recognition.as_deref();
-        let (asker, found) = (Asker::of(request), self.find_children(request));
+        let found = self.find_children(request);
         // A child batch keeps the callback tasks of its first request.
         let is_extension = recognition.is_some() && !self.header.requests.is_empty();
         for (place, new) in (0_u32..).zip(&request.tasks) {
@@ -317,7 +315,7 @@ impl Batch {
                 ..Part::new(new.shard, Stage::Waiting(encoded_creation(&new.task).into()))
             };
             part.tracking.parent = scope;
-            part.tracking.recognised = identity.map(|identity| Box::new(Recognised { identity, asker }));
+            part.tracking.recognised = identity.map(|identity| Box::new(Recognised::new(identity, request)));
             if !new.name.is_empty() {
                 part.name = new.name.into();
                 let earlier = names.insert(new.name, (self.parts.len() + parts.len()) as u32);

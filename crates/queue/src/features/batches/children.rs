@@ -1,21 +1,24 @@
 //! Adds the children of a running task, unless an earlier request of the task has added them.
 //!
 //! A child batch without a key is registered under one of its tasks, its *anchor*. A request that has all its tasks
-//! therefore finds it without a search, however many child batches the task has.
+//! therefore finds it without a search, however many child batches the task has. A request with fewer tasks is compared
+//! with the first child batches that have its frame, and for which only other attempts have asked.
+
+use std::collections::BTreeSet;
 
 use crate::features::batches::batch::{Batch, Source};
 use crate::features::batches::header::Header;
+use crate::features::batches::known::{Likeness, adder_of};
 use crate::features::batches::names::Scope;
-use crate::features::batches::part::{Asker, Part, Recognised, Stage, Tracking};
+use crate::features::batches::part::{Asker, Context, Part, Recognised, Stage, Tracking};
 use crate::features::batches::update::BatchUpdate;
-use crate::types::batch_children::{ChildMatch, Identity, Recognition};
+use crate::types::batch_children::{COMPARED_MAX, ChildMatch, Identity, Recognition};
 use crate::types::batch_limits::BatchLimit;
 use crate::types::batches::{AddTasks, Addition, BatchId, Parent, PartRun, Standing};
 use crate::types::rejection::Rejection;
 
-/// Maximum number of child batches whose tasks are compared with those of a request. It has the anchors of several only
-/// if they overlap.
-const COMPARED_MAX: usize = 4;
+/// [`COMPARED_MAX`] for a request of version 0.5.
+const COMPARED_IN_0_5: usize = 4;
 
 /// A child batch that may be the one in a request.
 #[derive(Clone, Copy)]
@@ -24,6 +27,19 @@ struct Candidate {
     /// Its number in its parent.
     number: u32,
     recognised: Recognised,
+}
+
+/// A child batch, and its row if it is in memory.
+type Found = (Candidate, Option<u64>);
+
+fn has_key(recognition: &Recognition) -> bool {
+    matches!(recognition.batch, Some(ChildMatch::Key(_)))
+}
+
+/// Returns the run that sends a child batch without a key, and the frame. `None` for a request of version 0.5.
+fn frame_of(request: &AddTasks<'_>) -> Option<(PartRun, Likeness)> {
+    let context = Context::of(request).filter(|context| context.frame != 0)?;
+    Some((adder_of(request)?, Likeness::Batch(context.frame)))
 }
 
 /// Returns the keys under which the child batch of a request can be registered, and the digest of its content.
@@ -46,9 +62,43 @@ impl Addition {
 }
 
 impl Batch {
-    fn candidate(&self, key: &[u8; 16]) -> Option<Candidate> {
-        let (number, recognised) = self.recognise(key)?;
-        Some(Candidate { id: self.part(number).child()?, number, recognised })
+    fn candidate(&self, number: u32) -> Option<Candidate> {
+        let part = self.part(number);
+        Some(Candidate { id: part.child()?, number, recognised: *part.tracking.recognised.as_deref()? })
+    }
+
+    /// Returns the child batches whose anchors are in a request.
+    fn anchored(&self, request: &AddTasks<'_>) -> impl Iterator<Item = Candidate> {
+        let keys = request.recognition.as_deref().map(|recognition| anchors(recognition).0).unwrap_or_default();
+        keys.into_iter().filter_map(|key| self.candidate(self.known().with_key(&key)?))
+    }
+
+    /// Returns the child batches that a request can mean, although their content differs.
+    fn candidates_to_compare(&self, request: &AddTasks<'_>) -> Vec<Candidate> {
+        let (asker, mut seen) = (Asker::of(request), BTreeSet::new());
+        let is_keyed = request.recognition.as_deref().is_some_and(has_key);
+        let is_open =
+            |known: Recognised| is_keyed || (known.asker.attempt != asker.attempt && !known.precedes(request));
+        let alike = frame_of(request).into_iter().flat_map(|(adder, frame)| self.known().free(adder, frame, asker));
+        let all = self.anchored(request).chain(alike.filter_map(|(_, number)| self.candidate(number)));
+        let most = if Context::of(request).is_some() { COMPARED_MAX } else { COMPARED_IN_0_5 };
+        all.filter(|child| is_open(child.recognised) && seen.insert(child.number)).take(most).collect()
+    }
+
+    /// Returns whether a new child batch without a key may replace one for which only other attempts have asked.
+    fn may_replace_batch(&self, request: &AddTasks<'_>, adder: PartRun) -> bool {
+        let Some(ChildMatch::Content { whole, .. }) = request.recognition.as_ref().and_then(|all| all.batch) else {
+            return false;
+        };
+        let new = Recognised::new(whole, request);
+        self.known().may_replace(adder, "", &new)
+            || self.anchored(request).any(|child| child.recognised.asker.attempt != new.asker.attempt)
+    }
+
+    /// Returns whether a new task may replace one for which only other attempts have asked.
+    fn may_replace_task(&self, part: &Part) -> bool {
+        let new = part.tracking.parent.zip(part.tracking.recognised.as_deref());
+        new.is_some_and(|(adder, new)| self.known().may_replace(adder, part.command(), new))
     }
 
     /// Returns for each task that the batch has already whether its content is the same.
@@ -61,23 +111,26 @@ impl Batch {
         let Some(recognition) = request.recognition.as_deref() else { return false };
         let is_own = |known: &Recognised| known.asker.attempt == recognition.attempt;
         if let Some(ChildMatch::Content { .. }) = recognition.batch {
-            return self.equal_batch(recognition).is_some_and(|child| is_own(&child.recognised));
+            return self.equal_batch(request).is_some_and(|child| is_own(&child.recognised));
         }
         let known = |number: Option<u32>| self.part(number?).tracking.recognised.as_deref();
         let has_tasks = !request.is_new && !recognition.tasks.is_empty();
         has_tasks && self.find_children(request).into_iter().all(|number| known(number).is_some_and(is_own))
     }
 
-    /// Returns the child batch that has the same content as that of a request.
-    fn equal_batch(&self, recognition: &Recognition) -> Option<Candidate> {
-        let (keys, content) = anchors(recognition);
-        keys.iter().filter_map(|key| self.candidate(key)).find(|child| child.recognised.identity.content == content)
+    /// Returns the child batch that has the same content as that of a request, or that this request has meant before.
+    fn equal_batch(&self, request: &AddTasks<'_>) -> Option<Candidate> {
+        let (_, content) = anchors(request.recognition.as_deref()?);
+        let equal = self.anchored(request).find(|child| child.recognised.identity.content == content);
+        let Some((adder, frame)) = frame_of(request).filter(|_| equal.is_none()) else { return equal };
+        let created = self.anchored(request).find(|child| child.id == request.id && self.has_recorded(request));
+        created.or_else(|| self.candidate(self.known().own(request, adder, frame).next()?))
     }
 
     /// Records that an attempt has asked for a child batch with this content.
     fn claim(&mut self, child: Candidate, content: u64, asker: Asker) {
         let identity = Identity { content, ..child.recognised.identity };
-        self.set_recognised(child.number, Recognised { identity, asker });
+        self.set_recognised(child.number, Recognised { identity, asker, ..child.recognised });
     }
 
     /// Records that this attempt has asked for the tasks of a request that earlier attempts have added.
@@ -140,7 +193,7 @@ impl BatchUpdate<'_> {
             self.change_batch(row, |batch, rules| {
                 batch.note_adder(parent.number, recognition);
                 batch.claim_tasks(request);
-                may_double = parts.iter().any(|part| batch.has_unclaimed_sibling(part));
+                may_double = parts.iter().any(|part| batch.may_replace_task(part));
                 batch.add(request, parts, rules);
             });
         }
@@ -153,8 +206,7 @@ impl BatchUpdate<'_> {
         let Some(recognition) = request.recognition.as_deref() else {
             return Ok(batch.knows(request)?.then_some(Addition::Done { id: request.id, has_discarded: false }));
         };
-        if let (Some(child), Some(ChildMatch::Content { whole, .. })) =
-            (batch.equal_batch(recognition), recognition.batch)
+        if let (Some(child), Some(ChildMatch::Content { whole, .. })) = (batch.equal_batch(request), recognition.batch)
         {
             self.change_batch(row, |batch, _| batch.claim(child, whole.content, Asker::of(request)));
             return Ok(Some(Addition::Done { id: child.id, has_discarded: false }));
@@ -170,27 +222,35 @@ impl BatchUpdate<'_> {
         Ok(Some(Addition::Done { id: request.id, has_discarded }))
     }
 
-    /// Adds the missing tasks to the child batch of an earlier request. `None` if no child batch matches.
-    fn extend_child_batch(&mut self, request: &AddTasks<'_>, parent_row: u64) -> Result<Option<Addition>, Rejection> {
+    /// Finds the child batch of an earlier request, and its row if it is in memory. `Err`: this one must wake first.
+    fn find_child_batch(&self, request: &AddTasks<'_>, parent: &Batch) -> Result<Option<Found>, BatchId> {
         let Some(recognition) = request.recognition.as_deref() else { return Ok(None) };
-        let (resident, (keys, content)) = (&self.batches.resident, anchors(recognition));
-        let (parent, has_key) = (resident.get(parent_row), matches!(recognition.batch, Some(ChildMatch::Key(_))));
-        let is_unclaimed = |child: &Candidate| has_key || child.recognised.asker.attempt != recognition.attempt;
-        let candidates = keys.iter().filter_map(|key| parent.candidate(key)).filter(is_unclaimed);
-        let mut found = None;
-        for child in candidates.take(COMPARED_MAX) {
+        let (resident, mut sharing) = (&self.batches.resident, Vec::new());
+        for child in parent.candidates_to_compare(request) {
             if self.batches.archive.dormant(&child.id).is_some() {
-                return Ok(Some(Addition::Dormant(child.id)));
+                return Err(child.id);
             }
             let row = resident.row_of(&child.id);
-            let is_contained =
-                |batch: &Batch| batch.compare(&recognition.tasks).filter(|same| *same).count() == batch.sums().given;
-            if has_key || row.is_some_and(|row| is_contained(resident.get(row))) {
-                found = Some((child, row));
-                break;
+            let shared: Vec<bool> = row.iter().flat_map(|row| resident.get(*row).compare(&recognition.tasks)).collect();
+            let is_contained = |row| shared.iter().filter(|same| **same).count() == resident.get(row).sums().given;
+            if has_key(recognition) || (!shared.is_empty() && row.is_some_and(is_contained)) {
+                return Ok(Some((child, row)));
             }
+            sharing.extend((!shared.is_empty()).then_some((child, row)));
         }
-        let Some((child, row)) = found else { return Ok(None) };
+        Ok(sharing.pop().filter(|_| sharing.is_empty() && recognition.saved.is_some()))
+    }
+
+    /// Adds the missing tasks to the child batch of an earlier request. `None` if no child batch matches.
+    fn extend_child_batch(&mut self, request: &AddTasks<'_>, parent_row: u64) -> Result<Option<Addition>, Rejection> {
+        let (resident, parent) = (&self.batches.resident, self.batches.resident.get(parent_row));
+        let (recognition, (child, row)) = match (request.recognition.as_deref(), self.find_child_batch(request, parent))
+        {
+            (_, Err(dormant)) => return Ok(Some(Addition::Dormant(dormant))),
+            (Some(recognition), Ok(Some(found))) => (recognition, found),
+            _ => return Ok(None),
+        };
+        let (has_key, (_, content)) = (has_key(recognition), anchors(recognition));
         let counts = parent.part(child.number).tracking.standing == Standing::Counted;
         let Some(row) = row.filter(|row| counts && !resident.get(*row).header.is_cancelled) else {
             return Ok(Some(Addition::Done { id: child.id, has_discarded: true }));
@@ -198,9 +258,12 @@ impl BatchUpdate<'_> {
         let kept = if has_key { child.recognised.identity.content } else { content };
         let has_discarded = kept != content || resident.get(row).compare(&recognition.tasks).any(|is_same| !is_same);
         let omits_tasks = resident.get(row).compare(&recognition.tasks).count() < resident.get(row).sums().given;
-        let may_double = omits_tasks && child.recognised.asker.attempt != recognition.attempt;
         let parts = resident.get(row).parts_of(request, None)?;
-        if !parts.is_empty() {
+        let is_retry = child.recognised.asker.attempt != recognition.attempt;
+        let may_double = omits_tasks && is_retry && (has_key || !parts.is_empty());
+        if parts.is_empty() && recognition.saved.is_some() {
+            self.change_batch(parent_row, |parent, _| parent.claim(child, kept, Asker::of(request)));
+        } else if !parts.is_empty() {
             self.batches.check_limits(request.tenant, Some(row), &parts)?;
             // A report would come too late: the task can complete before it, and its batch would end.
             self.change_batch(parent_row, |parent, rules| {
@@ -232,6 +295,7 @@ impl BatchUpdate<'_> {
         header.details.description = request.description.clone();
         header.details.ancestors = [&parent.header.details.ancestors[..], &[parent.header.id]].concat();
         header.details.number = number;
+        header.details.keeps_runs = parent.header.details.keeps_runs;
         header.details.added_by = request.recognition.as_ref().and_then(|recognition| recognition.task);
         if header.details.ancestors.len() > batches.limits.depth {
             return Err(Rejection::BatchLimit(BatchLimit::Depth));
@@ -239,13 +303,11 @@ impl BatchUpdate<'_> {
         let recognised = request.recognition.as_deref().and_then(|recognition| {
             let (keys, content) = anchors(recognition);
             let key = keys.into_iter().find(|key| parent.recognise(key).is_none())?;
-            Some(Box::new(Recognised { identity: Identity { key, content }, asker: Asker::of(request) }))
+            Some(Box::new(Recognised::new(Identity { key, content }, request)))
         });
         let started_at = scope.and(Some(self.now)).unwrap_or_default();
         let is_discarded = scope.is_some_and(|adder| parent.is_discarded(adder));
-        let lacks_key =
-            request.recognition.as_ref().is_some_and(|all| matches!(all.batch, Some(ChildMatch::Content { .. })));
-        let may_double = lacks_key && scope.is_some_and(|adder| parent.has_unclaimed_batch(adder, Asker::of(request)));
+        let may_double = scope.is_some_and(|adder| parent.may_replace_batch(request, adder));
         let child = Batch::new(header);
         let parts = if is_discarded { Vec::new() } else { child.parts_of(request, None)? };
         batches.check_limits(request.tenant, Some(parent_row), &[Part::new(self.shard, Stage::ChildRuns)])?;

@@ -8,7 +8,7 @@ use base::{Index, ScheduleTime, ShardId};
 
 use crate::features::batches::batch::Batch;
 use crate::features::batches::header::{Details, Header, Paging};
-use crate::features::batches::part::{Asker, HeldResult, Origin, Part, Recognised, Request, Stage, Tracking};
+use crate::features::batches::part::{Asker, Context, HeldResult, Origin, Part, Recognised, Request, Stage, Tracking};
 use crate::format::batches::{
     MORE, has_marker, if_failed, list, maybe_batch, maybe_id, maybe_number, maybe_run, named, put_flag,
     put_maybe_batch, put_maybe_id, put_maybe_run, put_result, put_revision, result, revision, room_limit,
@@ -34,16 +34,25 @@ const EXTRAS: u8 = 6;
 const HELD: u8 = 7;
 /// Precedes the stage, with the fields that version 0.4 does not have. The next value marks a revision.
 const TRACKING: u8 = 8;
+/// Precedes a [`Context`], in the place of a standing.
+const CONTEXT: u8 = 6;
+/// Marks a batch that keeps its runs, in the place of a flag.
+const KEEPS_RUNS: u8 = 3;
 
 impl Tracking {
     fn encode(&self, definition: Option<&Arc<[u8]>>, bytes: &mut Vec<u8>) {
         bytes.put_bytes(self.command.as_bytes());
         put_maybe_run(self.parent, bytes);
         put_flag(self.recognised.is_some(), bytes);
-        if let Some(Recognised { identity, asker }) = self.recognised.as_deref() {
+        if let Some(Recognised { identity, asker, context }) = self.recognised.as_deref() {
             identity.encode(bytes);
             bytes.put_u64(asker.attempt);
             bytes.put_u64(asker.request);
+            if let Some(Context { saved, frame }) = context {
+                bytes.put_u8(CONTEXT);
+                bytes.put_u64(*saved);
+                bytes.put_varint(*frame);
+            }
         }
         bytes.put_u8(self.standing as u8);
         for number in [self.run, self.revocations, self.basis, self.horizon] {
@@ -64,6 +73,10 @@ impl Tracking {
                 true => Some(Box::new(Recognised {
                     identity: Identity::decode(r)?,
                     asker: Asker { attempt: r.u64()?, request: r.u64()? },
+                    context: match has_marker(CONTEXT, r) {
+                        true => Some(Context { saved: r.u64()?, frame: r.varint()? }),
+                        false => None,
+                    },
                 })),
                 false => None,
             },
@@ -248,6 +261,7 @@ impl Details {
             put_flag(self.waives_callbacks, bytes);
             bytes.put_option(self.ended_at.map(|time| time.0));
             put_maybe_id(self.added_by.as_ref(), bytes);
+            bytes.extend(self.keeps_runs.then_some(KEEPS_RUNS));
         }
         put_flag(paging.is_some(), bytes);
         if let Some(Paging { slice, page_len }) = paging {
@@ -271,6 +285,7 @@ impl Details {
             details.waives_callbacks = flag(r)?;
             details.ended_at = r.option()?.map(ScheduleTime);
             details.added_by = maybe_id(r)?;
+            details.keeps_runs = has_marker(KEEPS_RUNS, r);
         }
         details.paging = if flag(r)? { Some(Paging { slice: r.narrow()?, page_len: r.narrow()? }) } else { None };
         Ok(details)

@@ -48,6 +48,8 @@ pub(super) struct Details {
     pub(super) ended_at: Option<ScheduleTime>,
     /// The task that has added this child batch.
     pub(super) added_by: Option<TaskId>,
+    /// See [`crate::batches::AddTasks::keeps_runs`].
+    pub(super) keeps_runs: bool,
 }
 
 /// Where a closed batch stores the parts that are still in memory.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base::{ScheduleTime, ShardId};
 
 use crate::format::create::plain_creation;
-use crate::types::batch_children::Identity;
+use crate::types::batch_children::{ChildMatch, Identity};
 use crate::types::batches::{AddTasks, BatchId, Counts, IfFailed, PartRun, RoomLimit, Standing, When};
 use crate::types::id::TaskId;
 use crate::types::options::StoredResult;
@@ -71,6 +71,39 @@ impl Tracking {
 pub(super) struct Recognised {
     pub(super) identity: Identity,
     pub(super) asker: Asker,
+    /// `None` if a request of version 0.5 has added the part.
+    pub(super) context: Option<Context>,
+}
+
+/// The circumstances of a request that adds children, as digests.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Context {
+    /// See [`crate::batches::Recognition::saved`].
+    pub(super) saved: u64,
+    /// The name, the labels and the callbacks of a child batch without a key. Otherwise 0.
+    pub(super) frame: u64,
+}
+
+impl Context {
+    pub(super) fn of(request: &AddTasks<'_>) -> Option<Context> {
+        let recognition = request.recognition.as_deref()?;
+        let frame = match recognition.batch {
+            Some(ChildMatch::Content { frame, .. }) => u128::from_le_bytes(frame) as u64,
+            Some(ChildMatch::Key(_)) | None => 0,
+        };
+        Some(Context { saved: recognition.saved?, frame })
+    }
+}
+
+impl Recognised {
+    pub(super) fn new(identity: Identity, request: &AddTasks<'_>) -> Recognised {
+        Recognised { identity, asker: Asker::of(request), context: Context::of(request) }
+    }
+
+    /// Whether the part is older than the saved state from which a request continues.
+    pub(super) fn precedes(&self, request: &AddTasks<'_>) -> bool {
+        self.context.zip(Context::of(request)).is_some_and(|(then, now)| now.saved != 0 && now.saved != then.saved)
+    }
 }
 
 /// The last attempt that has asked for a part, and its first request for it, as digests.

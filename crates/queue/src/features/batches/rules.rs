@@ -348,6 +348,7 @@ impl Batch {
             revision: part.tracking.revision,
             parent: parent.map(|task| task.to_string().into()),
             ancestors: self.header.details.ancestors.iter().map(|id| batch_text(id).into()).collect(),
+            is_detached: false,
         }));
         let create = decode_creation(task).expect("it was encoded here");
         let options = create.options.as_deref().cloned().unwrap_or_default();

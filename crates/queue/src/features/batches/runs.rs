@@ -5,6 +5,8 @@
 //! run is a new task. For this a task keeps its definition if it starts after a failure, or after a task that has kept
 //! its own. Without a definition it is *lost*, and counts as a failure rather than with a wrong result.
 //!
+//! In a batch that *keeps its runs*, a redrive revokes nothing. Only a rerun and the extension of a child batch do.
+//!
 //! A task that receives another payload reports a higher *revision*, which also supersedes its children.
 //!
 //! Whether a part is outdated or superseded follows from stored numbers. The steps of [`super::rules`] therefore find
@@ -37,11 +39,15 @@ impl Part {
 }
 
 impl Batch {
+    fn keeps_runs(&self) -> bool {
+        self.header.details.keeps_runs
+    }
+
     /// Returns a number that changes when the end of a named dependency is revoked. For a callback task, it says
-    /// whether all tasks have completed.
+    /// whether all tasks have completed, or how often a batch that keeps its runs was extended.
     fn basis_of(&self, part: &Part) -> u32 {
         if part.when.is_some() {
-            return self.sums().counts.has_completed().into();
+            return if self.keeps_runs() { self.header.details.run } else { self.sums().counts.has_completed().into() };
         }
         part.depends_on.iter().map(|(on, _)| self.part(*on).tracking.revocations).fold(0, u32::wrapping_add)
     }
@@ -51,7 +57,7 @@ impl Batch {
         // A later attempt of its parent task can extend a child batch.
         let can_continue = !self.header.details.ancestors.is_empty();
         if let Some(when) = part.when {
-            return when != When::Died && (can_continue || !self.is_settled());
+            return when != When::Died && (can_continue || !(self.is_settled() || self.keeps_runs()));
         }
         let can_change = |on: &Part| on.definition().is_some() || !(on.has_completed() || on.is_skipped());
         let any_can_change = can_continue || self.sums().provisional > 0 || !self.sums().awaited.has_completed();
@@ -71,6 +77,10 @@ impl Batch {
 
     /// Records that `ifFailed` is about to cancel a waiting part.
     pub(super) fn block(&mut self, number: u32) {
+        if self.keeps_runs() {
+            // It counts like a task that has run on the failure, and so keeps its definition for a rerun.
+            return self.note_basis(number);
+        }
         self.change(number, |part| {
             part.tracking.definition = part.definition().cloned();
             part.tracking.standing = Standing::Blocked;
@@ -105,7 +115,8 @@ impl Batch {
     /// Outdates a callback task if the end that it has announced is over.
     pub(super) fn review_callback(&mut self, number: u32) {
         let part = self.part(number);
-        let is_over = self.sums().counts.active > 0 || part.tracking.basis != self.basis_of(part);
+        let is_over =
+            (self.sums().counts.active > 0 && !self.keeps_runs()) || part.tracking.basis != self.basis_of(part);
         if is_over && part.relies_on_inputs() && part.definition().is_some() && !self.header.is_cancelled {
             self.outdate(number);
         }
@@ -130,7 +141,7 @@ impl Batch {
                 self.end_without_result(number, State::Cancelled);
             }
             // A skip in a failed child batch can complete it at once.
-            (_, None | Some(State::Completed)) if before.is_some() => self.revoke(number),
+            (_, None | Some(State::Completed)) if before.is_some() && !self.keeps_runs() => self.revoke(number),
             _ => {}
         }
     }

@@ -52,6 +52,8 @@ pub(crate) struct Batches {
     pub(crate) limits: BatchLimits,
     /// The idempotency window. Only the batch itself shows that a creation is a repeat, so it must last this long.
     pub(crate) key_window: Millis,
+    /// The batches that were created before this entry come from version 0.4 or earlier, and so keep their runs.
+    pub(crate) from_0_4_before: Index,
     edition: Edition,
     /// Child batches that must learn that their parent has closed. Empty between operations.
     pub(super) released: Vec<BatchId>,

@@ -48,7 +48,7 @@ impl<'a> BatchUpdate<'a> {
             BatchOp::Add(request) if request.is_extended() && !self.batches.rules().accepts_extended => {
                 return Err(Rejection::RecordChanged);
             }
-            BatchOp::Add(AddTasks { recognition: Some(_), .. })
+            BatchOp::Add(AddTasks { recognition: Some(_), .. } | AddTasks { keeps_runs: true, .. })
             | BatchOp::Held(_)
             | BatchOp::Rerun(_)
             | BatchOp::Skip { .. }
@@ -102,6 +102,7 @@ impl<'a> BatchUpdate<'a> {
             batches.check_limits(tenant, known, &parts)?;
             new.header.created_in = self.index;
             new.header.details.description = request.description.clone();
+            new.header.details.keeps_runs = request.keeps_runs;
         }
         let row = known.unwrap_or_else(|| batches.resident.insert(new));
         self.change_batch(row, |batch, rules| batch.add(request, parts, rules));
@@ -176,7 +177,9 @@ impl<'a> BatchUpdate<'a> {
         let (now, rules) = (self.now, batches.rules());
         batches.resident.change(row, |batch| {
             let (was_in_transit, before) = (batch.in_transit() > 0, (batch.ending(), batch.header.details.run));
-            (batch.header.updated_at, batch.header.details.is_current) = (now, rules.reruns);
+            let Header { updated_at, created_in, details, .. } = &mut batch.header;
+            details.keeps_runs |= rules.reruns && !details.is_current && *created_in < batches.from_0_4_before;
+            (*updated_at, details.is_current) = (now, rules.reruns);
             act(batch, rules);
             if (batch.ending(), batch.header.details.run) != before {
                 batch.header.details.ended_at = (rules.reruns && batch.has_ended()).then_some(now);
@@ -362,8 +365,8 @@ pub(crate) fn next_step(batches: &Batches, outbox: &Outbox) -> Option<u64> {
     batches.resident.most_behind().filter(|_| outbox.len() < batches.limits.step)
 }
 
-/// Returns the batch of a task with these options, and its place there.
+/// Returns the batch that counts a task with these options, and its place there.
 pub(crate) fn batch_of(options: Option<&TaskMetadata>) -> Option<(BatchId, &BatchPart)> {
-    let part = options?.batch.as_deref()?;
+    let part = options?.batch.as_deref().filter(|part| !part.is_detached)?;
     Some((batch_id(&part.id)?, part))
 }

@@ -146,6 +146,10 @@ impl<C: Borrow<Connection>> RowSource for FileRows<C> {
     fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
         if self.has_indexes { Some(self) } else { None }
     }
+
+    fn first_format(&mut self) -> Option<u32> {
+        super::first_format(self.connection.borrow()).ok()
+    }
 }
 
 impl<C: Borrow<Connection>> RowLookup for FileRows<C> {

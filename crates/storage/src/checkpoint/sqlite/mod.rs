@@ -583,9 +583,16 @@ fn check_tables(connection: &Connection, path: &Path, schema: &Schema) -> Result
     }
     // A version may differ from the one before only in sliced tables, which are created with their first row.
     if format < format_of(schema) {
+        missing.push(format!("PRAGMA user_version = {}", first_format(connection).map_err(&failed)?));
         missing.push(format!("UPDATE format SET value = {}", format_of(schema)));
     }
     Ok(FoundTables { tables, missing })
+}
+
+/// Returns the format that a file had before this program has converted it. SQLite's `user_version` keeps that.
+fn first_format(connection: &Connection) -> rusqlite::Result<u32> {
+    let sql = "SELECT coalesce(nullif(user_version, 0), value) FROM pragma_user_version, format";
+    connection.query_row(sql, [], |row| row.get(0))
 }
 
 fn read_meta(connection: &Connection, path: &Path) -> Result<Option<Meta>, StorageError> {

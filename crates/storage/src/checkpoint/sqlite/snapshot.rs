@@ -217,4 +217,8 @@ impl RowSource for StagedFile {
     fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
         self.rows.lookup()
     }
+
+    fn first_format(&mut self) -> Option<u32> {
+        self.rows.first_format()
+    }
 }

@@ -44,6 +44,8 @@ pub(crate) struct Batch<'a> {
     pub(crate) cancelling: Option<usize>,
     /// A request has cancelled it since the last report about a callback task.
     pub(crate) waives_callbacks: bool,
+    /// A redrive changes nothing that has followed from the failure.
+    pub(crate) keeps_runs: bool,
     /// What its current change sends.
     pub(crate) messages: Vec<Message<'a>>,
 }
@@ -94,6 +96,7 @@ impl<'a> Batch<'a> {
             behind: false,
             cancelling: None,
             waives_callbacks: false,
+            keeps_runs: request.keeps_runs,
             messages: Vec::new(),
         }
     }
@@ -182,13 +185,20 @@ impl<'a> Batch<'a> {
                 let known = part.recognised.filter(|known| known.identity.content == task.content)?;
                 let is_free = known.attempt != all.attempt;
                 let is_left = part.scope == scope && part.child.is_none() && !found.contains(&Some(number));
-                let rank = (is_free, is_free && with_key != Some(number), known.attempt, known.request, number);
-                (is_left && (is_free || known.request == request.body)).then_some(rank)
+                let is_own = known.belongs_to(request, all);
+                let has_name = part.new.as_ref().is_some_and(|new| !new.name.is_empty());
+                let is_open = is_free && (!known.is_older_than(all) || has_name || self.has_recorded(request));
+                let order = (is_free, !is_own, !is_own && with_key != Some(number));
+                (is_left && (is_own || is_open)).then_some((order, known.attempt, known.request, number))
             };
             let equal = self.parts.iter().enumerate().filter_map(rank).min().map(|(.., number)| number);
             found.push(if all.unnumbered.contains(&place) { equal } else { with_key });
         }
         found
+    }
+
+    pub(crate) fn has_recorded(&self, request: &AddTasks<'a>) -> bool {
+        self.requests.get(&request.key) == Some(&request.body)
     }
 
     /// Returns the only task with this name, or else the one in the innermost scope around `scope`.
@@ -210,10 +220,8 @@ impl<'a> Batch<'a> {
         let is_extension = recognition.is_some() && !self.requests.is_empty();
         let mut parts: Vec<Part<'a>> = Vec::new();
         for (place, new) in (0_u32..).zip(&request.tasks) {
-            let recognised = recognition.and_then(|all| {
-                let identity = *all.tasks.get(place as usize)?;
-                Some(Recognised { identity, attempt: all.attempt, request: request.body })
-            });
+            let recognised =
+                recognition.and_then(|all| Some(Recognised::new(*all.tasks.get(place as usize)?, request, all)));
             let is_repeat = found.get(place as usize).is_some_and(Option::is_some);
             if is_repeat || (is_extension && new.when.is_some()) {
                 continue;

@@ -141,6 +141,9 @@ impl StoredTask<'_> {
     /// Takes the payload from the record in a redrive or an amendment. The record can also drop the saved values.
     pub(crate) fn take_record(&mut self, record: &TaskView) {
         self.payload = record.payload.clone();
+        if let Some(part) = &mut self.options.batch {
+            part.is_detached = record.options.iter().flat_map(|all| &all.batch).any(|part| part.is_detached);
+        }
         if lacks_saved(record) {
             self.options.saved.clear();
         }

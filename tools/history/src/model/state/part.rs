@@ -1,6 +1,6 @@
 //! A part of a batch: a task, a callback task or a child batch.
 
-use queue::batches::{BatchId, Identity, IfFailed, NewPart, Standing, When};
+use queue::batches::{AddTasks, BatchId, ChildMatch, Identity, IfFailed, NewPart, Recognition, Standing, When};
 use queue::{State, TaskId};
 
 /// The number and the run of the task that has added a part. `None`: the producer, or any task before version 0.5.
@@ -29,6 +29,8 @@ pub(crate) struct Part<'a> {
     /// Whether all tasks had completed when it started, and the number of parts then. Unknown before version 0.5.
     pub(crate) saw_success: bool,
     pub(crate) saw_parts: Option<usize>,
+    /// How often its batch had been extended when it started.
+    pub(crate) saw_run: u32,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -49,6 +51,36 @@ pub(crate) struct Recognised {
     pub(crate) identity: Identity,
     pub(crate) attempt: u64,
     pub(crate) request: [u8; 16],
+    /// The saved state of the task that has added it, and the frame of a child batch. Unknown before version 0.6.
+    pub(crate) saved: Option<u64>,
+    pub(crate) frame: Option<[u8; 16]>,
+}
+
+impl Recognised {
+    pub(crate) fn new(identity: Identity, request: &AddTasks<'_>, all: &Recognition) -> Recognised {
+        let frame = if let Some(ChildMatch::Content { frame, .. }) = all.batch { Some(frame) } else { None };
+        Recognised {
+            identity,
+            attempt: all.attempt,
+            request: request.body,
+            saved: all.saved,
+            frame: all.saved.and(frame),
+        }
+    }
+
+    /// Whether the task has saved its state since it added this child.
+    pub(crate) fn is_older_than(&self, all: &Recognition) -> bool {
+        self.saved.is_some() && has_saved(all) && self.saved != all.saved
+    }
+
+    /// Whether this request has asked for the child, in this attempt or before the task continued from saved state.
+    pub(crate) fn belongs_to(&self, request: &AddTasks<'_>, all: &Recognition) -> bool {
+        self.request == request.body && (self.attempt == all.attempt || has_saved(all))
+    }
+}
+
+fn has_saved(all: &Recognition) -> bool {
+    all.saved.is_some_and(|saved| saved != 0)
 }
 
 impl Part<'_> {
