@@ -29,6 +29,7 @@ mod planted;
 mod programs;
 #[cfg(test)]
 mod reference;
+mod released_programs;
 mod releases;
 mod repository;
 mod rust;
@@ -92,6 +93,8 @@ enum Command {
     Semver,
     /// Compare the routes, messages, settings, commands, error codes and metrics with the last release.
     Surface(programs::Program),
+    /// Run small programs of the releases on their own release and on the current server. Needs root.
+    Programs(released_programs::ProgramsArgs),
     /// Take real nodes through a year on a shifted clock, and check the guarantees.
     #[command(alias = "soak")]
     Age(age::AgeArgs),
@@ -152,6 +155,7 @@ fn main() -> ExitCode {
         Command::Workflows(args) => workflows::run(&args),
         Command::Semver => semver::run(),
         Command::Surface(args) => surface::run(&args),
+        Command::Programs(args) => released_programs::run(&args),
         Command::Age(args) => age::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Image(args) => image::run(&args),

@@ -88,6 +88,7 @@ pub(super) const CI: &[Stage] = &[
 
 const CLUSTERS: &[Step] = &[
     step("releases", "cargo xtask upgrade --latest --only old-leader"),
+    step("releases", "cargo xtask programs"),
     step("faults", "cargo xtask faults --quick --skip bodies"),
     step("full", "cargo xtask full --quick"),
     step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
@@ -126,7 +127,11 @@ const COMPUTATIONS: &[Step] = &[
 /// Before a release, after `ci`. `$CODEQ` is the file that the packages contain.
 pub(super) const RELEASE: &[Stage] = &[
     // This step builds the released programs, which later ones use.
-    Stage::Lanes(&[&[step("upgrade", "cargo xtask upgrade"), step("upgrade", "cargo xtask surface")]]),
+    Stage::Lanes(&[&[
+        step("upgrade", "cargo xtask upgrade"),
+        step("upgrade", "cargo xtask surface"),
+        step("upgrade", "cargo xtask programs"),
+    ]]),
     Stage::Lanes(&[
         &[
             step("faults", "cargo xtask faults --quick"),
