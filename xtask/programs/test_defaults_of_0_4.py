@@ -189,3 +189,12 @@ def test_a_full_queue_refuses_additions_to_a_batch(codeq: Installation) -> None:
     for path, body in additions.items():
         codeq.post(f"/v1/codeq/{path}", body)
     codeq.wait_batch(batch, "OPEN", active=7)
+
+
+def test_a_second_cancellation_ends_a_redriven_task(codeq: Installation) -> None:
+    """The manual of 0.4.0 advises this after a redrive has started tasks of a cancelled batch."""
+    task = scenes.cancelled_batch(codeq)
+    codeq.may_upgrade()
+    codeq(f"task redrive {task}")
+    codeq(f"batch cancel {codeq.task(task)['batchId']}")
+    codeq.wait_state(task, "CANCELLED")
