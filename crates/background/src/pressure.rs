@@ -47,7 +47,8 @@ impl PressureWatch {
             // A shard that is being replaced will need about as much as before.
             if let Ok((position, read)) = reading {
                 if position.shard == ShardId(0) {
-                    shards.defaults_choice().set_origin(read.is_from_0_4 || (read.has_old_rules && self.has_met_0_4));
+                    let is_from_0_4 = read.is_from_0_4 || (read.has_old_rules && self.has_met_0_4);
+                    shards.defaults_choice().set_origin(is_from_0_4, !read.has_old_rules);
                 }
                 *usage = read;
             }

@@ -2,11 +2,23 @@
 //!
 //! A service fills in each field that a request omits. The rules of queues see only the result.
 
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use api::v1::{OnRedrive, SavedStateChoice, WhenFull};
 use api::{ApiResult, Code, Problem};
+use base::ShardId;
+use cluster::Freshness;
+use queue::version::{V0_5, V0_6};
+
+use crate::queries;
+use crate::shards::Shards;
+
+/// For how long the first requests of a node wait until the origin of the data is decided, and how often they look.
+const PATIENCE: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What requests mean without these fields.
 #[derive(Clone, Copy)]
@@ -44,17 +56,22 @@ pub struct DefaultsChoice {
     /// Whether the setting `defaults` asks for those of version 0.4. `None`: the data decides.
     setting: Option<bool>,
     is_from_0_4: AtomicBool,
+    /// Whether that cannot change. The files of a node that has joined without data do not show the origin.
+    is_certain: AtomicBool,
+    waits_until: OnceLock<Instant>,
 }
 
 impl DefaultsChoice {
     /// Returns the choice of a node that has not loaded its data.
     pub fn new(setting: Option<bool>) -> DefaultsChoice {
-        DefaultsChoice { setting, is_from_0_4: AtomicBool::new(false) }
+        DefaultsChoice { setting, is_from_0_4: false.into(), is_certain: false.into(), waits_until: OnceLock::new() }
     }
 
-    /// Records whether the data of the first shard comes directly from version 0.4 or earlier.
-    pub fn set_origin(&self, is_from_0_4: bool) {
+    /// Records whether the data of the first shard comes directly from version 0.4 or earlier, and whether its
+    /// log has decided that.
+    pub fn set_origin(&self, is_from_0_4: bool, is_decided: bool) {
         let was_from_0_4 = self.is_from_0_4.swap(is_from_0_4, Relaxed);
+        self.is_certain.store(is_from_0_4 || is_decided, Relaxed);
         if is_from_0_4 && !was_from_0_4 && self.setting.is_none() {
             tracing::info!(
                 event = "queue.defaults.kept",
@@ -64,8 +81,30 @@ impl DefaultsChoice {
         }
     }
 
-    pub(crate) fn get(&self) -> Defaults {
-        if self.setting.unwrap_or_else(|| self.is_from_0_4.load(Relaxed)) { OF_0_4 } else { OF_0_5 }
+    pub(crate) async fn get(&self, shards: &Shards) -> ApiResult<Defaults> {
+        let is_0_4 = match self.setting {
+            Some(is_0_4) => is_0_4,
+            None => self.origin(shards).await?,
+        };
+        Ok(if is_0_4 { OF_0_4 } else { OF_0_5 })
+    }
+
+    /// Returns whether the data comes from version 0.4. The log decides that soon after all members have reported this
+    /// version, which one that is down can delay for any time.
+    async fn origin(&self, shards: &Shards) -> ApiResult<bool> {
+        while !self.is_certain.load(Relaxed) && self.waits_until.get().is_none_or(|end| Instant::now() < *end) {
+            if shards.node().older(V0_6).is_some() {
+                return Ok(shards.node().older(V0_5).is_some());
+            }
+            let (_, usage) = shards.read(ShardId(0), queries::usage(), Freshness::Linearizable).await?;
+            if !usage.has_old_rules {
+                self.set_origin(usage.is_from_0_4, true);
+                return Ok(usage.is_from_0_4);
+            }
+            self.waits_until.get_or_init(|| Instant::now() + PATIENCE);
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(self.is_from_0_4.load(Relaxed))
     }
 }
 

@@ -58,7 +58,7 @@ impl Knowledge {
         self.epochs.set(machine);
         self.spread.set(machine);
         if machine.shard() == ShardId(0) {
-            self.defaults.set_origin(machine.is_from_0_4());
+            self.defaults.set_origin(machine.is_from_0_4(), false);
         }
     }
 }
@@ -153,8 +153,8 @@ impl Shards {
     }
 
     /// Returns what requests mean without the fields whose defaults depend on the release.
-    pub(crate) fn defaults(&self) -> Defaults {
-        self.defaults.get()
+    pub(crate) async fn defaults(&self) -> ApiResult<Defaults> {
+        self.defaults.get(self).await
     }
 
     /// Returns what chooses those defaults.

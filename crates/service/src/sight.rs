@@ -10,7 +10,7 @@ use api::ApiResult;
 use auth::{Action, Principal};
 use cluster::Freshness;
 use futures_util::future::try_join_all;
-use queue::listing::{Listing, Order, Reached, Search};
+use queue::listing::{Listing, Order, Search};
 use queue::search::Filter;
 use queue::{State, TaskId, TaskView};
 
@@ -62,22 +62,15 @@ pub(crate) async fn has_task_in(
 async fn find_in(shards: &Shards, principal: &Principal, action: Action, batch: &str) -> ApiResult<Option<TaskView>> {
     let filter =
         Filter { commands: principal.narrow(action, None), batch: Some(batch.into()), ..Filter::of(&principal.tenant) };
-    let reading = ReadOptions::default().reading(shards, Consistency::Linearizable)?;
-    let search = async |filter: &Filter, descending, places| {
-        let order = Order::Created { descending };
-        let query = Search { filter: filter.clone(), order, limit: 1, with_payload: false, with_result: false };
-        ApiResult::Ok(lists::search(shards, &reading, filter, Listing::new(query, places), None).await?.value)
-    };
     // A running task must always be found. It is usually among the oldest live tasks of its queue.
-    let (running, mut places) = (Filter { states: [State::Leased].into(), ..filter.clone() }, BTreeMap::new());
-    loop {
-        let mut found = search(&running, false, places).await?;
-        match found.reached {
-            _ if !found.tasks.is_empty() => return Ok(found.tasks.pop()),
-            Reached::End => return Ok(search(&filter, true, BTreeMap::new()).await?.tasks.pop()),
-            Reached::Full | Reached::OutOfTime => places = found.places,
-        }
+    let running = lists::oldest_match(shards, &Filter { states: [State::Leased].into(), ..filter.clone() }).await?;
+    if running.is_some() {
+        return Ok(running);
     }
+    let reading = ReadOptions::default().reading(shards, Consistency::Linearizable)?;
+    let order = Order::Created { descending: true };
+    let newest = Search { filter: filter.clone(), order, limit: 1, with_payload: false, with_result: false };
+    Ok(lists::search(shards, &reading, &filter, Listing::new(newest, BTreeMap::new()), None).await?.value.tasks.pop())
 }
 
 /// Returns the queues of those tasks that exist.

@@ -406,6 +406,12 @@ pub struct NewPart<'a> {
     pub task: Create<'a>,
 }
 
+impl NewPart<'_> {
+    pub(crate) fn has_dependencies(&self) -> bool {
+        !self.depends_on.is_empty() || self.after_all.is_some()
+    }
+}
+
 /// A change of a task of a batch, or of a child batch.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {

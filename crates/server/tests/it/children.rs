@@ -160,6 +160,31 @@ async fn a_child_batch_that_shares_a_task_with_exactly_one_extends_it() {
     server.stop().await;
 }
 
+/// Goal: a retry that skips one customer does not put the rows of the next one into the batch of the first.
+#[tokio::test]
+async fn child_batches_that_share_only_a_later_step_or_have_no_name_stay_apart() {
+    let server = Running::open().await;
+    let client = server.client();
+    for (name, shared) in [
+        (Some("rows"), json!({"command": "total", "payload": 0, "dependsOnAll": true})),
+        (Some("rows"), json!({"command": "total", "payload": 0, "dependsOn": ["row"]})),
+        (None, task("notify")),
+    ] {
+        let row = |number: u64| json!({"command": "row", "payload": number, "name": "row"});
+        let of = |number| json!({"batch": {"name": name, "tasks": [row(number), shared]}});
+        start_root(&client).await;
+        let root = claim(&client, "root").await;
+        let first = add(&client, &root, of(1)).await;
+
+        let root = retry(&client, &root).await;
+        let (second, repeated) = (add(&client, &root, of(2)).await, add(&client, &root, of(1)).await);
+
+        assert_ne!(second["batchId"], first["batchId"], "{shared}");
+        assert_eq!(repeated["batchId"], first["batchId"], "{shared}");
+    }
+    server.stop().await;
+}
+
 #[tokio::test]
 async fn a_smaller_child_batch_beyond_those_that_are_compared_gets_a_warning() {
     let server = Running::open().await;

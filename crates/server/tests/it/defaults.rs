@@ -164,6 +164,24 @@ async fn a_forced_redrive_runs_the_tasks_of_a_cancelled_batch() {
     .await;
 }
 
+#[tokio::test]
+async fn a_second_cancellation_ends_the_tasks_of_a_forced_redrive() {
+    let server = Running::start(settings()).await;
+    let client = &server.client();
+    let batch = client.post("/batches", json!({"tasks": [task("mail")]})).await.expect(201);
+    let (failed, cancel) = (fail(client, "mail").await, format!("/batches/{}/cancel", text(&batch, "batchId")));
+    client.post(&cancel, json!({})).await.expect(200);
+    client.post(&cancel, json!({})).await.expect(200);
+    assert_eq!(client.get("/v1/codeq/operations").await.expect(200)["operations"], json!([]));
+
+    client.post(&format!("/tasks/{failed}/redrive"), json!({"force": true})).await.expect(200);
+    client.post(&cancel, json!({})).await.expect(200);
+
+    let task = || async { client.get(&format!("/v1/codeq/tasks/{failed}")).await.expect(200) };
+    until("the task is cancelled", task, |task| task["state"] == "CANCELLED").await;
+    server.stop().await;
+}
+
 async fn set_daily(client: &Client, start: &str, fields: &Value) -> Value {
     let body = with(json!({"intervalSeconds": 86_400, "startAt": start, "task": {"payload": 1}}), fields).to_string();
     let answer = client.send("PUT", "/v1/codeq/schedules/mail/daily", Some(body.as_bytes())).await;

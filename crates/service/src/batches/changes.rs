@@ -95,16 +95,18 @@ impl Change<'_> {
         Err(unavailable(Unavailable::Overloaded))
     }
 
-    /// Cancels the batch. A closed batch has nothing to cancel, and stays as it is.
-    pub(super) async fn cancel(&self) -> ApiResult<(Position, BatchView)> {
+    /// Cancels the batch. Also returns whether it was closed, and so has stayed as it is.
+    pub(super) async fn cancel(&self) -> ApiResult<((Position, BatchView), bool)> {
         self.adopt(Freshness::STALE).await?;
         for _ in 0..TRIES_MAX {
             match self.submit(BatchOp::Cancel { tenant: self.tenant, id: self.id }).await? {
-                (position, Ok(())) => return self.delivered(position, true).await,
+                (position, Ok(())) => return Ok((self.delivered(position, true).await?, false)),
                 (position, Err(Rejection::BatchDormant)) => self.wake(position).await?,
                 (position, Err(Rejection::NoBatch)) => {
                     return match self.find(self.at_least(position)).await? {
-                        (_, Some(closed @ Found::Closed(_))) => Ok((position, closed.view(&summary_of(self.id)))),
+                        (_, Some(closed @ Found::Closed(_))) => {
+                            Ok(((position, closed.view(&summary_of(self.id))), true))
+                        }
                         _ => Err(not_found()),
                     };
                 }

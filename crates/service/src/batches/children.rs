@@ -202,6 +202,10 @@ fn adder_name(task: &TaskView) -> String {
 
 fn parent_of(task: &TaskView) -> ApiResult<Parent> {
     let part = task.options.as_ref().and_then(|options| options.batch.as_deref());
+    if part.is_some_and(|part| part.is_detached) {
+        let detail = "the task was redriven by force and its batch no longer counts it, so it cannot add to the batch";
+        return Err(Box::new(Problem::new(Code::BatchSealed, detail)));
+    }
     let parent = part.and_then(|part| Some(Parent { batch: batch_id(&part.id)?, number: part.number }));
     let detail = "the task belongs to no batch, so it cannot add to one; create it with POST /v1/codeq/batches";
     parent.ok_or_else(|| Box::new(Problem::new(Code::NotInBatch, detail)))

@@ -85,19 +85,19 @@ impl Batches {
         let request = submission.request(caller, "");
         let home = ShardId(u16::from_be_bytes([request.key[0], request.key[1]]) % self.shards.count());
         let (id, is_sealed) = (new_id(home, request.key), !body.open.unwrap_or(false));
-        let keeps_runs = self.keeps_runs(on_redrive(body.on_redrive.as_deref())?)?;
+        let keeps_runs = self.keeps_runs(on_redrive(body.on_redrive.as_deref())?).await?;
         let request = AddTasks { id, is_new: true, is_sealed, description, keeps_runs, ..request };
         let when_full = when_full(body.when_full.as_deref())?;
         self.add_members(caller, request, &members, when_full, &submission.trace).await.map(Added::into_response)
     }
 
     /// Returns whether a new batch needs [`AddTasks::keeps_runs`]. Before version 0.5, every batch keeps its runs.
-    fn keeps_runs(&self, asked: Option<OnRedrive>) -> ApiResult<bool> {
+    async fn keeps_runs(&self, asked: Option<OnRedrive>) -> ApiResult<bool> {
         let (node, versions) = (self.shards.node(), self.shards.versions());
         match asked {
             Some(OnRedrive::Repeat) => versions.require(V0_5).map(|()| false),
             Some(OnRedrive::Keep) if node.older(V0_5).is_none() => versions.require(V0_6).map(|()| true),
-            _ => Ok(self.shards.defaults().on_redrive == OnRedrive::Keep && node.behind(V0_6).is_none()),
+            _ => Ok(self.shards.defaults().await?.on_redrive == OnRedrive::Keep && node.behind(V0_6).is_none()),
         }
     }
 
@@ -132,7 +132,7 @@ impl Batches {
         let tenant = caller.tenant();
         let change = Change { shards: &self.shards, tenant, id: request.id };
         let rules = change.adopt(Freshness::STALE).await?;
-        let wants_to_wait = when_full.unwrap_or(self.shards.defaults().when_full) == WhenFull::Wait;
+        let wants_to_wait = when_full.unwrap_or(self.shards.defaults().await?.when_full) == WhenFull::Wait;
         let (general, waits_for_room) = (&self.settings.policy, wants_to_wait && rules >= V0_5);
         let admission = Admission { caller, members, parts: &parts, general, waits_for_room };
         // A batch frees its memory only when it ends, so a request that only seals it needs no room.
@@ -157,7 +157,11 @@ impl Batches {
         self.shards.check_running()?;
         // A redrive that continued would start tasks again behind the cancellation.
         self.bulk.stop_redrives_of(caller, &batch_text(&id)).await?;
-        let (position, batch) = Change { shards: &self.shards, tenant: caller.tenant(), id }.cancel().await?;
+        let change = Change { shards: &self.shards, tenant: caller.tenant(), id };
+        let ((position, batch), was_closed) = change.cancel().await?;
+        if was_closed && batch.is_cancelled {
+            self.bulk.cancel_detached(caller, &batch_text(&id)).await?;
+        }
         Ok((position, batch_to_api(&batch)))
     }
 

@@ -26,7 +26,7 @@ use crate::shards::Shards;
 use crate::shared_state::SharedState;
 use crate::tasks::warn_of_old_redrive;
 use crate::writing::{apply, refusal};
-use crate::{ids, operations};
+use crate::{ids, lists, operations};
 
 /// Starts and controls operations on many tasks.
 #[derive(Clone)]
@@ -88,7 +88,7 @@ impl Bulk {
     }
 
     /// Checks a request, given as JSON. `command` is the queue to purge.
-    pub fn check_start<'a>(
+    pub async fn check_start<'a>(
         &self,
         caller: Caller<'_>,
         kind: BulkKind,
@@ -97,7 +97,7 @@ impl Bulk {
     ) -> ApiResult<NewOperation<'a>> {
         let command = command.map(|command| self.bounds.names.check(command)).transpose()?;
         // A stored redrive without these fields has the meaning of version 0.5, unless it is not checked.
-        let defaults = self.shards.defaults();
+        let defaults = self.shards.defaults().await?;
         let has_other_defaults = kind == BulkKind::DeadRedrive && defaults.force;
         let writes_defaults = has_other_defaults && self.shards.node().behind(V0_6).is_none();
         let json: Cow<'_, [u8]> = if writes_defaults { with_defaults(json, defaults)?.into() } else { json.into() };
@@ -255,6 +255,16 @@ impl Bulk {
                 let shards = parts.into_iter().map(|(shard, _)| shard).collect();
                 self.change(caller, StateChange { id: sum.id, to: BulkState::Stopped, shards }).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Starts to cancel the tasks of a closed batch that are live, which only a forced redrive brings about.
+    pub(crate) async fn cancel_detached(&self, caller: Caller<'_>, batch: &str) -> ApiResult<()> {
+        let json = serde_json::json!({"filter": {"batchId": batch}}).to_string();
+        let new = self.check_start(caller, BulkKind::Cancel, None, json.as_bytes()).await?;
+        if lists::oldest_match(&self.shards, &new.request.plan.filter).await?.is_some() {
+            self.start(caller, new).await?;
         }
         Ok(())
     }

@@ -10,12 +10,12 @@ use api::ApiResult;
 use base::ShardId;
 use cluster::{Readers, RowReader, StorageError, Time, Unavailable};
 use queue::TaskView;
-use queue::listing::{Listing, PAGE_BYTES_MAX, Place, Reached, Unlisted, WaitingTasks};
+use queue::listing::{Listing, Order, PAGE_BYTES_MAX, Place, Reached, Search, Unlisted, WaitingTasks};
 use queue::search::Filter;
 
 use crate::error::{damaged, rows_unavailable, unavailable};
 use crate::queries;
-use crate::reading::{Observed, Reading};
+use crate::reading::{Consistency, Observed, ReadOptions, Reading};
 use crate::room::{Room, UNCOUNTED_MAX};
 use crate::shards::Shards;
 
@@ -47,6 +47,21 @@ pub(crate) async fn search(
 ) -> ApiResult<Observed<Matches>> {
     let selected = make_visible(shards, reading, filter).await?;
     search_visible(shards, reading, &selected, listing, room).await
+}
+
+/// Returns the oldest task that matches a filter now.
+pub(crate) async fn oldest_match(shards: &Shards, filter: &Filter) -> ApiResult<Option<TaskView>> {
+    let reading = ReadOptions::default().reading(shards, Consistency::Linearizable)?;
+    let order = Order::Created { descending: false };
+    let query = Search { filter: filter.clone(), order, limit: 1, with_payload: false, with_result: false };
+    let mut places = BTreeMap::new();
+    loop {
+        let mut found = search(shards, &reading, filter, Listing::new(query.clone(), places), None).await?.value;
+        if !found.tasks.is_empty() || found.reached == Reached::End {
+            return Ok(found.tasks.pop());
+        }
+        places = found.places;
+    }
 }
 
 /// Like [`search`], in the shards that [`make_visible`] has returned.

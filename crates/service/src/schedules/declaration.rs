@@ -17,11 +17,12 @@ use sha2::{Digest, Sha256};
 
 use crate::caller::Caller;
 use crate::checks::no_unknown_field;
+use crate::defaults::Defaults;
 use crate::error::{MapField, invalid_body};
 use crate::operations::{self, Proposal};
 use crate::schedules::origin::{depends_on_stored, rule_to_store};
 use crate::schedules::problem::invalid;
-use crate::schedules::request::ScheduleFields;
+use crate::schedules::request::{self, ScheduleFields};
 use crate::schedules::service::{NewSchedule, ScheduleRef, Schedules};
 use crate::writing::{apply, refusal};
 use crate::{dialect, queries};
@@ -40,9 +41,9 @@ impl Schedules {
             let detail = "the name of an owner has 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', ':' and '-'";
             return Err(invalid("owner", detail));
         }
-        let mut fields = Vec::new();
+        let (mut fields, defaults) = (Vec::new(), self.shards.defaults().await?);
         for (place, item) in items(body)?.iter().enumerate() {
-            fields.push(of_item(caller, place, || self.read_item(caller, item))?);
+            fields.push(of_item(caller, place, || self.read_item(caller, item, defaults))?);
         }
         let mut list = Vec::new();
         for (place, (of, fields)) in fields.iter().enumerate() {
@@ -60,13 +61,14 @@ impl Schedules {
         &self,
         caller: Caller<'a>,
         item: &'a DeclaredSchedule<'a>,
+        defaults: Defaults,
     ) -> ApiResult<(ScheduleRef<'a>, ScheduleFields<'a>)> {
         item.mistakes().iter().try_for_each(|mistake| dialect::check(caller.dialect, mistake, caller.warnings))?;
         no_unknown_field(item.unknown.as_deref())?;
         let command =
             item.command.as_deref().ok_or_else(|| invalid_body("command is required").map_field("command"))?;
         let of = self.named(caller, command, item.name.as_deref().unwrap_or_default())?;
-        Ok((of, self.fields(caller, of, &item.body())?))
+        Ok((of, request::read(caller, of.name.command, &item.body(), defaults)?))
     }
 
     /// Returns whether the list is in effect.

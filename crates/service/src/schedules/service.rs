@@ -40,7 +40,7 @@ pub struct Schedules {
 /// The valid name of a schedule, which need not exist.
 #[derive(Clone, Copy)]
 pub struct ScheduleRef<'a> {
-    name: ScheduleName<'a>,
+    pub(super) name: ScheduleName<'a>,
     /// The shard of its queue.
     pub shard: ShardId,
 }
@@ -82,13 +82,13 @@ impl Schedules {
     }
 
     /// Reads the fields of a new schedule.
-    pub fn fields<'a>(
+    pub async fn fields<'a>(
         &self,
         caller: Caller<'_>,
         of: ScheduleRef<'a>,
         body: &ScheduleBody<'a>,
     ) -> ApiResult<ScheduleFields<'a>> {
-        request::read(caller, of.name.command, body, self.shards.defaults())
+        request::read(caller, of.name.command, body, self.shards.defaults().await?)
     }
 
     /// Checks the task of a new schedule.

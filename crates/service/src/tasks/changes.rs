@@ -38,7 +38,7 @@ const STEPS_CLEARED: &str =
 const STEPS_KEPT: &str =
     "the task keeps the saved steps of its former payload, which will not run again; savedState clear removes them";
 const DETACHED: &str = "the task runs, but its batch does not count it, because the batch is cancelled or has \
-                        continued without it; to stop it, cancel the task itself";
+                        continued without it; to stop it, cancel the task, or the batch again";
 const CHILDREN_DISCARDED: &str = "any children that the task has added are discarded before it runs again, because \
                                   the payload has changed and savedState is not keep";
 const CHILDREN_KEPT: &str = "the task is a callback or has started before version 0.5, so its batch ignores the new \
@@ -84,7 +84,8 @@ impl Tasks {
         let payload = body.payload.map(|payload| checks::payload(payload.get(), limits)).transpose()?;
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
         let priority = body.priority.map(|Int(priority)| checks::nearest_priority(priority, caller.warnings));
-        let force = body.force.unwrap_or(self.shards.defaults().force);
+        let defaults = self.shards.defaults().await?;
+        let force = body.force.unwrap_or(defaults.force);
         for _ in 0..RECORD_TRIES {
             let (_, mut task) = self.current(caller, id).await?;
             if !has_ended(task.state) {
@@ -107,7 +108,7 @@ impl Tasks {
             if bar.is_some() {
                 TaskMetadata::detach(&mut Arc::make_mut(&mut task).options);
             }
-            let saved = self.saved_change(&task, payload, clears);
+            let saved = SavedChange::of(&task, payload, clears, defaults.saved_state);
             let redrive = Redrive {
                 tenant: caller.tenant(),
                 task: id.key,
@@ -145,8 +146,13 @@ impl Tasks {
         }
     }
 
-    fn saved_change(&self, task: &TaskView, payload: Option<&[u8]>, asked: Option<bool>) -> SavedChange {
-        SavedChange::of(task, payload, asked, self.shards.defaults().saved_state)
+    async fn saved_change(
+        &self,
+        task: &TaskView,
+        payload: Option<&[u8]>,
+        asked: Option<bool>,
+    ) -> ApiResult<SavedChange> {
+        Ok(SavedChange::of(task, payload, asked, self.shards.defaults().await?.saved_state))
     }
 
     /// Edits a task that is not leased, or a dead task before its redrive.
@@ -165,7 +171,9 @@ impl Tasks {
         self.shards.check_running()?;
         // The shard cannot compare payloads: the former one may be only in the checkpoint.
         let saved = match (clears, edit.payload) {
-            (None | Some(true), Some(_)) => self.saved_change(&self.current(caller, id).await?.1, edit.payload, clears),
+            (None | Some(true), Some(_)) => {
+                self.saved_change(&self.current(caller, id).await?.1, edit.payload, clears).await?
+            }
             _ => SavedChange { clears: clears == Some(true), is_unasked: false, of_children: None },
         };
         let older_member = self.shards.node().behind(V0_5).filter(|_| clears.is_none());
@@ -238,7 +246,7 @@ impl Tasks {
                 ));
             }
             self.admit_payload(&task, edit.payload).await?;
-            let saved = self.saved_change(&task, edit.payload, clears);
+            let saved = self.saved_change(&task, edit.payload, clears).await?;
             let record = &changed_record(&task, edit.payload, edit.max_attempts, saved);
             let amend =
                 Amend { tenant: edit.tenant, task: id.key, ended_at: task.ended_at.unwrap_or_default(), record };

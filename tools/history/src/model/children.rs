@@ -84,7 +84,7 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the child batch that has the key of a request, or that comes from another attempt and only lacks tasks.
-    /// Since version 0.6, the only one that shares a task also counts.
+    /// Since version 0.6, so does the only one that has all its tasks, or that has its name and shares a first step.
     fn find_child(&self, request: &AddTasks<'a>, all: &Recognition, parent: &Batch<'a>) -> Option<Candidate> {
         let has_key = !is_by_content(all);
         let is_contained = |batch: &Batch<'_>| {
@@ -108,7 +108,12 @@ impl<'a> Model<'a> {
         if let Some(place) = open.iter().position(is_it) {
             return Some(open.swap_remove(place));
         }
-        open.retain(|child| sharing(child).is_some());
+        let is_meant = |batch: &Batch<'_>| {
+            let known = request.tasks.iter().zip(&all.tasks).filter(|(_, task)| batch.recognise(task.key).is_some());
+            let has_first_step = known.clone().any(|(new, _)| new.depends_on.is_empty() && new.after_all.is_none());
+            known.count() == all.tasks.len() || (has_first_step && !request.description.name.is_empty())
+        };
+        open.retain(|child| sharing(child).is_some_and(is_meant));
         if open.len() == 1 && all.saved.is_some() { open.pop() } else { None }
     }
 

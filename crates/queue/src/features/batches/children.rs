@@ -106,6 +106,13 @@ impl Batch {
         tasks.iter().filter_map(|task| Some(self.recognise(&task.key)?.1.identity == *task))
     }
 
+    /// Returns whether a request with further tasks still means this child batch. Different batches often have equal
+    /// later steps, and without a name also an equal notification.
+    fn shares_work(&self, request: &AddTasks<'_>, recognition: &Recognition) -> bool {
+        let mut first_steps = request.tasks.iter().zip(&recognition.tasks).filter(|(new, _)| !new.has_dependencies());
+        !request.description.name.is_empty() && first_steps.any(|(_, task)| self.recognise(&task.key).is_some())
+    }
+
     /// Returns whether this attempt has already asked for all children in a request.
     fn has_asked(&self, request: &AddTasks<'_>) -> bool {
         let Some(recognition) = request.recognition.as_deref() else { return false };
@@ -236,7 +243,9 @@ impl BatchUpdate<'_> {
             if has_key(recognition) || (!shared.is_empty() && row.is_some_and(is_contained)) {
                 return Ok(Some((child, row)));
             }
-            sharing.extend((!shared.is_empty()).then_some((child, row)));
+            let overlaps = row.is_some_and(|row| resident.get(row).shares_work(request, recognition));
+            let is_smaller = !shared.is_empty() && shared.len() == recognition.tasks.len();
+            sharing.extend((is_smaller || overlaps).then_some((child, row)));
         }
         Ok(sharing.pop().filter(|_| sharing.is_empty() && recognition.saved.is_some()))
     }
