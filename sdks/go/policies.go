@@ -26,7 +26,7 @@ type Policy struct {
 	Lease           *PolicyLease     `json:"lease,omitempty"`
 	Limits          *PolicyLimits    `json:"limits,omitempty"`
 	Retention       *PolicyRetention `json:"retention,omitempty"`
-	// Spread spreads the queue over all shards, which cannot be undone. False keeps a new queue in one shard.
+	// Spread spreads the queue over all shards. False, and each limit except MaxPayloadBytes, keep it in one shard.
 	Spread *bool `json:"spread,omitempty"`
 }
 

@@ -45,7 +45,7 @@ export interface QueuePolicy {
   lease?: { defaultSeconds?: number; minSeconds?: number; maxSeconds?: number };
   maxRunSeconds?: number;
   maxConsumers?: number;
-  /** Whether to spread the queue over all shards, which cannot be undone. */
+  /** Whether to spread the queue over all shards. A limit, except for the size of payloads, returns it to one shard. */
   spread?: boolean;
   limits?: {
     maxInFlight?: number;

@@ -100,7 +100,7 @@ class Policy:
     retention_seconds: int | None = None
     retention: Retention | None = None
     spread: bool | None = None
-    """Whether to spread the queue over all shards, which cannot be undone."""
+    """Whether to spread the queue over all shards. A limit, except for the size of payloads, returns it to one shard."""
 
 
 @dataclass(frozen=True, kw_only=True)

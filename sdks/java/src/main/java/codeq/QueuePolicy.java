@@ -23,7 +23,7 @@ public final class QueuePolicy {
     public static final Field<Integer> MAX_CONSUMERS = new Field<>("maxConsumers", Integer.class);
     /** The maximum duration of an attempt. */
     public static final Field<Double> MAX_RUN_SECONDS = new Field<>("maxRunSeconds", Double.class);
-    /** Whether to spread the queue over all shards, which cannot be undone. */
+    /** Whether to spread the queue over all shards. A limit, except for the size of payloads, returns it to one shard. */
     public static final Field<Boolean> SPREAD = new Field<>("spread", Boolean.class);
     /** How long an idempotency key remains bound. */
     public static final Field<Double> IDEMPOTENCY_WINDOW_SECONDS = new Field<>("idempotencyWindowSeconds", Double.class);
