@@ -78,6 +78,15 @@ def test_the_test_mode_agrees_or_warns(app: Codeq, number: int, caplog: pytest.L
     assert [f"ignores {ignored}" in each for each in caplog.messages] == ([True] if ignored else [])
 
 
+def test_the_test_mode_warns_of_the_rules_of_a_batch(app: Codeq, caplog: pytest.LogCaptureFixture) -> None:
+    with app.testing():
+        app.batches.create([NewTask("a", {})])
+        assert not caplog.messages
+        app.batches.create([NewTask("a", {})], on_redrive="keep", when_full="refuse")
+    assert "ignores the option on_redrive" in caplog.text
+    assert "ignores the option when_full" in caplog.text
+
+
 def test_the_test_mode_warns_of_schedules(app: Codeq, caplog: pytest.LogCaptureFixture) -> None:
     app.schedules.declare("often", NewTask("a", {}), every=1)
     with app.testing():

@@ -22,7 +22,7 @@ from .function import TaskFunction, TaskHandle
 from .hooks import Creation, Event, Middleware
 from .job import Fail, Interruption, Job, Release, Retry, current_job
 from .log_handler import LogHandler
-from .options import Backoff, DependsOn, IfFailed, KeyMode, NewTask, SavedState, TaskOptions
+from .options import Backoff, DependsOn, IfFailed, KeyMode, NewTask, OnRedrive, SavedState, TaskOptions, WhenFull
 from .routes.base import Listing
 from .routes.batches import Batch, BatchMember, BatchOptions, BatchResult, BatchState
 from .routes.dead_letters import DeadGroup, DeadGroups
@@ -72,6 +72,7 @@ __all__ = [
     "Mismatch",
     "MissingResult",
     "NewTask",
+    "OnRedrive",
     "Operation",
     "OutcomeUnknown",
     "Policy",
@@ -98,6 +99,7 @@ __all__ = [
     "TenantLimits",
     "Unavailable",
     "Waiting",
+    "WhenFull",
     "WorkerFailed",
     "WorkerInfo",
     "WorkerInstance",

@@ -17,7 +17,7 @@ from .errors import Error
 from .function import Many, ManyDecorator, TaskDecorator, TaskFunction, TaskHandle
 from .hooks import Event, Middleware
 from .http import Http, Tokens
-from .options import NewTask, TaskOptions
+from .options import NewTask, TaskOptions, WhenFull
 from .routes.base import both
 from .routes.batches import Batches
 from .routes.children import Children
@@ -160,8 +160,8 @@ class Codeq(Tasks):
         tasks = [NewTask(queue, payload, **options) for payload in payloads]
         return creation.surrounded(self.middleware, tasks, partial(creation.create_many, self._calls))
 
-    def _children(self, parent: Task, key: str | None) -> Children:
-        return Children(self, parent, key)
+    def _children(self, parent: Task, key: str | None, when_full: WhenFull | None) -> Children:
+        return Children(self, parent, key, when_full)
 
     def _request(self, method: str, path: str, body: object = None, *, is_idempotent: bool = False) -> Flow[Any]:
         """Calls a route of the server that has no method here, and returns the parsed answer.

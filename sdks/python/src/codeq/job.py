@@ -21,7 +21,7 @@ from .convert import dump, load_returned
 from .errors import Problem, Refused
 from .logs import line_of
 from .occurrences import Occurrences
-from .options import NewTask, seconds
+from .options import NewTask, WhenFull, seconds
 from .parts import asplit, split
 from .task import Task
 
@@ -242,37 +242,51 @@ class Job:
             self._occurrences = self._occurrences or Occurrences()
             return self._occurrences
 
-    def add_tasks(self, tasks: Iterable[NewTask], *, key: str | None = None) -> None:
+    def add_tasks(self, tasks: Iterable[NewTask], *, key: str | None = None, when_full: WhenFull | None = None) -> None:
         """Adds tasks to the batch of this task, even if it is sealed. A long list is read and sent part by part.
 
         A later attempt adds only the tasks that are new, by their content or by `NewTask.keyed`. Equal calls have one effect.
         Of the calls with the same `key`, only the first one counts.
         """
-        children = self.app._children(self.task, key)
+        children = self.app._children(self.task, key, when_full)
         for part in split(tasks):
             self.app._transport.drive(children.add(part, self._counted()))
 
-    async def aadd_tasks(self, tasks: Iterable[NewTask] | AsyncIterable[NewTask], *, key: str | None = None) -> None:
+    async def aadd_tasks(
+        self, tasks: Iterable[NewTask] | AsyncIterable[NewTask], *, key: str | None = None, when_full: WhenFull | None = None
+    ) -> None:
         """Like `add_tasks`, for handlers with `async def`."""
-        children = self.app._children(self.task, key)
+        children = self.app._children(self.task, key, when_full)
         async for part in asplit(tasks):
             await self.app._transport.adrive(children.add(part, self._counted()))
 
     def add_batch(
-        self, tasks: Iterable[NewTask], *, key: str | None = None, batch_key: str | None = None, **options: Unpack[BatchOptions]
+        self,
+        tasks: Iterable[NewTask],
+        *,
+        key: str | None = None,
+        batch_key: str | None = None,
+        when_full: WhenFull | None = None,
+        **options: Unpack[BatchOptions],
     ) -> Batch:
         """Creates a sealed batch of up to 10,000 tasks, which counts as one task in the batch of this task.
 
         As with `add_tasks`, equal calls and calls with the same `key` have one effect. A later attempt extends the batch
-        if it has all its tasks and more, or the same `batch_key`.
+        if it has the same `batch_key`, or the same name, labels and callbacks and shares a task with it.
         """
-        return self.app._transport.drive(self.app._children(self.task, key).add_batch(tasks, options, batch_key))
+        return self.app._transport.drive(self.app._children(self.task, key, when_full).add_batch(tasks, options, batch_key))
 
     async def aadd_batch(
-        self, tasks: Iterable[NewTask], *, key: str | None = None, batch_key: str | None = None, **options: Unpack[BatchOptions]
+        self,
+        tasks: Iterable[NewTask],
+        *,
+        key: str | None = None,
+        batch_key: str | None = None,
+        when_full: WhenFull | None = None,
+        **options: Unpack[BatchOptions],
     ) -> Batch:
         """Like `add_batch`, for handlers with `async def`."""
-        return await self.app._transport.adrive(self.app._children(self.task, key).add_batch(tasks, options, batch_key))
+        return await self.app._transport.adrive(self.app._children(self.task, key, when_full).add_batch(tasks, options, batch_key))
 
     def batch_results(self, *, children: bool = False, final: bool = False) -> Listing[BatchResult]:
         """Lists the ended tasks of the batch of this task, like `Batches.results`."""

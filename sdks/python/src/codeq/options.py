@@ -40,6 +40,22 @@ SavedState = Literal["keep", "clear"]
 """What an edit or a redrive does with the saved steps of a task. By default, only a changed payload clears them."""
 
 
+OnRedrive = Literal["repeat", "keep"]
+"""What a redrive in a batch does. The server's setting `defaults` selects the default.
+
+- `repeat`: it also repeats the tasks and callbacks that followed from the failure.
+- `keep`: it repeats none of them, and the batch creates each callback once.
+"""
+
+
+WhenFull = Literal["wait", "refuse"]
+"""What happens to tasks at `max_pending` or at a quota. The server's setting `defaults` selects the default.
+
+- `wait`: they wait for free capacity.
+- `refuse`: the server refuses new tasks with status 429, and a bulk redrive skips a task.
+"""
+
+
 IfFailed = Literal["wait", "cancel", "run"]
 """What happens to a task of a batch if a task on which it depends fails, is dead or is cancelled.
 

@@ -160,6 +160,9 @@ class TestServer(Transport):
         if request.method == "PUT" and route.startswith((SCHEDULES, OWNERS)):
             self._ignore("schedules")
             return _answer(200, _as_set(route, body))
+        for option, member in (("on_redrive", "onRedrive"), ("when_full", "whenFull")):
+            if member in body:
+                self._ignore(f"the option {option}")
         if route.startswith(BATCHES):
             if "include=" in request.path:
                 self._ignore("the options children and final of results")

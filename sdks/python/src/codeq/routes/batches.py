@@ -14,7 +14,7 @@ from ..convert import unwrapped
 from ..creation import surrounded
 from ..errors import MissingResult
 from ..hooks import Creation
-from ..options import NewTask, SavedState
+from ..options import NewTask, OnRedrive, SavedState, WhenFull
 from ..parts import Part, asplit, split
 from ..task import ServerWarning
 from .base import Listing, Routes, both, named, path, read
@@ -189,19 +189,30 @@ class Batches(Routes):
         ended: NewTask | None = None,
         is_open: bool = False,
         key: str | None = None,
+        on_redrive: OnRedrive | None = None,
+        when_full: WhenFull | None = None,
     ) -> Flow[Batch]:
         """Creates a batch with all its tasks, or nothing. For more than 10,000 tasks, use `create_in_parts`.
 
         The server creates `succeeded` when all tasks have completed, `died` when the first one has failed, and `ended` when
         none can run any more. An open batch accepts more tasks until it is sealed. `key` is the idempotency key. `list` finds
-        a batch by its `name` and `labels`.
+        a batch by its `name` and `labels`. `on_redrive` also applies to child batches, `when_full` only to this call.
         """
         members = describe(name=name, labels=labels, succeeded=succeeded, died=died, ended=ended)
-        return self._with_tasks(path("batches"), tasks, {**members, "open": is_open}, key)
+        members |= {"open": is_open, "onRedrive": on_redrive, "whenFull": when_full}
+        return self._with_tasks(path("batches"), tasks, members, key)
 
-    def _add(self, batch: str, tasks: Iterable[NewTask] = (), *, seal: bool = False, key: str | None = None) -> Flow[Batch]:
+    def _add(
+        self,
+        batch: str,
+        tasks: Iterable[NewTask] = (),
+        *,
+        seal: bool = False,
+        key: str | None = None,
+        when_full: WhenFull | None = None,
+    ) -> Flow[Batch]:
         """Adds tasks to an open batch. With `seal`, they are the last ones."""
-        return self._with_tasks(path("batches", batch, "tasks"), tasks, {"seal": seal}, key)
+        return self._with_tasks(path("batches", batch, "tasks"), tasks, {"seal": seal, "whenFull": when_full}, key)
 
     def _with_tasks(self, route: str, tasks: Iterable[NewTask], members: dict[str, object], key: str | None) -> Flow[Batch]:
         headers = {"Idempotency-Key": key or secrets.token_hex(16)}
@@ -223,11 +234,16 @@ class Batches(Routes):
         delay: float | timedelta = 0,
         keep_attempts: bool = False,
         saved_state: SavedState | None = None,
+        force: bool | None = None,
+        when_full: WhenFull | None = None,
         rate: int | None = None,
         dry_run: bool = False,
     ) -> Flow[Operation]:
-        """Starts to redrive the dead and failed tasks of a batch and of its descendants, `rate` tasks per second."""
-        members = redrive_members(delay, keep_attempts, saved_state, priority)
+        """Starts to redrive the dead and failed tasks of a batch and of its descendants, `rate` tasks per second.
+
+        `force` is that of `Codeq.redrive`.
+        """
+        members = redrive_members(delay, keep_attempts, saved_state, priority, force) | {"whenFull": when_full}
         return start(self, path("batches", batch, "redrive"), members, rate, dry_run)
 
     def _rerun(self, batch: str, task: str | int) -> Flow[Batch]:
@@ -249,13 +265,21 @@ class Batches(Routes):
     # Long lists
 
     def create_in_parts(
-        self, tasks: Iterable[NewTask], *, is_open: bool = False, key: str | None = None, **options: Unpack[BatchOptions]
+        self,
+        tasks: Iterable[NewTask],
+        *,
+        is_open: bool = False,
+        key: str | None = None,
+        on_redrive: OnRedrive | None = None,
+        when_full: WhenFull | None = None,
+        **options: Unpack[BatchOptions],
     ) -> Batch:
         """Like `create`, for a list of any length, which it reads and sends part by part. The first tasks start at once.
 
         After an error, the batch stays open with the parts so far. A call with the same `key` and tasks continues it.
         """
-        return self._upload(Upload(self, None, seal=not is_open, key=key, options=options), tasks)
+        upload = Upload(self, None, seal=not is_open, key=key, options=options, on_redrive=on_redrive, when_full=when_full)
+        return self._upload(upload, tasks)
 
     async def acreate_in_parts(
         self,
@@ -263,20 +287,31 @@ class Batches(Routes):
         *,
         is_open: bool = False,
         key: str | None = None,
+        on_redrive: OnRedrive | None = None,
+        when_full: WhenFull | None = None,
         **options: Unpack[BatchOptions],
     ) -> Batch:
         """The asyncio version of `create_in_parts`."""
-        return await self._aupload(Upload(self, None, seal=not is_open, key=key, options=options), tasks)
+        upload = Upload(self, None, seal=not is_open, key=key, options=options, on_redrive=on_redrive, when_full=when_full)
+        return await self._aupload(upload, tasks)
 
-    def add_in_parts(self, batch: str, tasks: Iterable[NewTask], *, seal: bool = False, key: str | None = None) -> Batch:
+    def add_in_parts(
+        self, batch: str, tasks: Iterable[NewTask], *, seal: bool = False, key: str | None = None, when_full: WhenFull | None = None
+    ) -> Batch:
         """Like `add`, for a list of any length. After an error, a call with the same `key` and tasks adds the rest."""
-        return self._upload(Upload(self, batch, seal=seal, key=key, options={}), tasks)
+        return self._upload(Upload(self, batch, seal=seal, key=key, options={}, when_full=when_full), tasks)
 
     async def aadd_in_parts(
-        self, batch: str, tasks: Iterable[NewTask] | AsyncIterable[NewTask], *, seal: bool = False, key: str | None = None
+        self,
+        batch: str,
+        tasks: Iterable[NewTask] | AsyncIterable[NewTask],
+        *,
+        seal: bool = False,
+        key: str | None = None,
+        when_full: WhenFull | None = None,
     ) -> Batch:
         """The asyncio version of `add_in_parts`."""
-        return await self._aupload(Upload(self, batch, seal=seal, key=key, options={}), tasks)
+        return await self._aupload(Upload(self, batch, seal=seal, key=key, options={}, when_full=when_full), tasks)
 
     def _upload(self, upload: Upload, tasks: Iterable[NewTask]) -> Batch:
         for part in split(tasks):
@@ -323,16 +358,29 @@ class Batches(Routes):
 class Upload:
     """Sends the parts of one list."""
 
-    def __init__(self, batches: Batches, batch: str | None, *, seal: bool, key: str | None, options: BatchOptions) -> None:
-        """Without `batch`, the first part creates one with `options`. With `seal`, the last part seals it."""
+    def __init__(
+        self,
+        batches: Batches,
+        batch: str | None,
+        *,
+        seal: bool,
+        key: str | None,
+        options: BatchOptions,
+        on_redrive: OnRedrive | None = None,
+        when_full: WhenFull | None = None,
+    ) -> None:
+        """Without `batch`, the first part creates one with `options` and `on_redrive`. With `seal`, the last part seals it."""
         self._batches, self._batch, self._seal, self._key, self._options = batches, batch, seal, key, options
+        self._on_redrive, self._when_full = on_redrive, when_full
 
     def send(self, part: Part) -> Flow[Batch]:
         """Sends the next part."""
         seal, key = self._seal and part.is_last, None if self._key is None else part.key(self._key)
         if self._batch is not None:
-            return (yield from self._batches._add(self._batch, part.tasks, seal=seal, key=key))
-        created = yield from self._batches._create(part.tasks, is_open=not seal, key=key, **self._options)
+            return (yield from self._batches._add(self._batch, part.tasks, seal=seal, key=key, when_full=self._when_full))
+        created = yield from self._batches._create(
+            part.tasks, is_open=not seal, key=key, on_redrive=self._on_redrive, when_full=self._when_full, **self._options
+        )
         self._batch = created.id
         return created
 

@@ -18,7 +18,7 @@ from ..creation import surrounded
 from ..errors import Error, Refused
 from ..hooks import Creation
 from ..occurrences import Occurrences, content_of
-from ..options import NewTask
+from ..options import NewTask, WhenFull
 from ..parts import Part
 from ..task import Task
 from .base import Routes, path, read
@@ -35,10 +35,10 @@ Members = dict[str, object]
 class Children(Routes):
     """One call that adds children."""
 
-    def __init__(self, app: Codeq, parent: Task, key: str | None) -> None:
+    def __init__(self, app: Codeq, parent: Task, key: str | None, when_full: WhenFull | None = None) -> None:
         """`parent` is the claimed task."""
         super().__init__(app)
-        self._parent, self._key = parent, key
+        self._parent, self._key, self._when_full = parent, key, when_full
         self._occurrences = Occurrences()
         self._digest = hashlib.sha256()
         """Covers all parts so far, so equal parts of one list have different keys."""
@@ -63,7 +63,8 @@ class Children(Routes):
 
     def _add(self, part: Part, occurrences: Occurrences, batch: Members | None = None, batch_key: str | None = None) -> Flow[Batch]:
         key, route = self._key_of(part), path("tasks", self._parent.id, "children") + "?redirect=false"
-        body = {"leaseToken": self._parent.lease_token, "key": key} | ({} if batch_key is None else {"batchKey": batch_key})
+        members = {"leaseToken": self._parent.lease_token, "key": key, "batchKey": batch_key, "whenFull": self._when_full}
+        body = {name: value for name, value in members.items() if value is not None}
 
         def send(creation: Creation) -> Flow[Batch]:
             def request(tasks: list[Members]) -> Request:

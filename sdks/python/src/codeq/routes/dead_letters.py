@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from ..calls import Flow
-from ..options import SavedState
+from ..options import SavedState, WhenFull
 from ..task import Task
 from .base import Listing, Routes, both, named, path, read, with_query
 from .filter import CURRENT, Filter, parameters
@@ -81,12 +81,15 @@ class DeadLetters(Routes):
         delay: float | timedelta = 0,
         keep_attempts: bool = False,
         saved_state: SavedState | None = None,
+        force: bool | None = None,
+        when_full: WhenFull | None = None,
         rate: int | None = None,
         dry_run: bool = False,
         **conditions: Unpack[Filter],
     ) -> Flow[Operation]:
-        """Starts to put dead letters back into their queues, `rate` tasks per second."""
-        members = redrive_members(delay, keep_attempts, saved_state) | {"filter": parameters(conditions)}
+        """Starts to put dead letters back into their queues, `rate` tasks per second. `force` is that of `Codeq.redrive`."""
+        members = redrive_members(delay, keep_attempts, saved_state, force=force)
+        members |= {"whenFull": when_full, "filter": parameters(conditions)}
         return start(self, path("dlq", "redrive"), members, rate, dry_run)
 
     def _purge(self, *, rate: int | None = None, dry_run: bool = False, **conditions: Unpack[Filter]) -> Flow[Operation]:

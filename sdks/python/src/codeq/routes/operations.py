@@ -47,11 +47,15 @@ class Operation:
 
 
 def redrive_members(
-    delay: float | timedelta, keep_attempts: bool, saved_state: SavedState | None, priority: int | None = None
+    delay: float | timedelta,
+    keep_attempts: bool,
+    saved_state: SavedState | None,
+    priority: int | None = None,
+    force: bool | None = None,
 ) -> dict[str, object]:
     """Returns the members that all redrives have."""
     attempts = "keep" if keep_attempts else "reset"
-    return {"priority": priority, "delaySeconds": seconds(delay), "attempts": attempts, "savedState": saved_state}
+    return {"priority": priority, "delaySeconds": seconds(delay), "attempts": attempts, "savedState": saved_state, "force": force}
 
 
 def start(routes: Routes, route: str, members: Mapping[str, object], rate: int | None, dry_run: bool) -> Flow[Operation]:

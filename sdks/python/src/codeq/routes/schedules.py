@@ -38,6 +38,8 @@ class Timing(TypedDict, total=False):
     """Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch."""
     start_at: datetime
     """No run is earlier."""
+    counts_from_start: bool
+    """Whether `every` counts from `start_at` instead of from 1970. The server's setting `defaults` selects the default."""
     end_at: datetime
     """No run is later."""
 
@@ -172,7 +174,8 @@ def _members(task: NewTask, timing: Timing) -> dict[str, object]:
     members = task.members()
     del members["command"]
     every = seconds(timing["every"]) if "every" in timing else None
-    times = {"cron": timing.get("cron"), "intervalSeconds": every, "timeZone": timing.get("time_zone")}
+    interval = {"intervalSeconds": every, "countsFromStart": timing.get("counts_from_start")}
+    times = {"cron": timing.get("cron"), "timeZone": timing.get("time_zone"), **interval}
     bounds = {"startAt": timing.get("start_at"), "endAt": timing.get("end_at")}
     period = {name: timestamp(time) for name, time in bounds.items() if time is not None}
     schedule = {"task": members, "missed": timing.get("missed"), "overlap": timing.get("overlap"), **times, **period}

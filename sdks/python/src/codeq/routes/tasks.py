@@ -13,7 +13,7 @@ from urllib.parse import quote, urlsplit
 
 from ..calls import Attempt, Flow, Missed, Pause, Request, pause
 from ..errors import Error, Problem, Refused, Unavailable
-from ..options import SavedState, seconds
+from ..options import SavedState, WhenFull, seconds
 from ..task import Task
 from . import operations
 from .base import Listing, Routes, both, named, path, read, write
@@ -163,9 +163,14 @@ class Tasks(Routes):
         delay: float | timedelta = 0,
         keep_attempts: bool = False,
         saved_state: SavedState | None = None,
+        force: bool | None = None,
     ) -> Flow[Task]:
-        """Puts a task that has ended back into its queue."""
-        members = operations.redrive_members(delay, keep_attempts, saved_state, priority) | {"payload": payload}
+        """Puts a task that has ended back into its queue.
+
+        `force` ignores unique keys, the order, the size limit and the state of the batch. The server's setting
+        `defaults` selects its default.
+        """
+        members = operations.redrive_members(delay, keep_attempts, saved_state, priority, force) | {"payload": payload}
         return Task.parse((yield from self._send("POST", path("tasks", task, "redrive"), members, is_idempotent=False)))
 
     def _retry_many(
@@ -174,15 +179,18 @@ class Tasks(Routes):
         delay: float | timedelta = 0,
         keep_attempts: bool = False,
         saved_state: SavedState | None = None,
+        force: bool | None = None,
+        when_full: WhenFull | None = None,
         rate: int | None = None,
         dry_run: bool = False,
         **conditions: Unpack[Filter],
     ) -> Flow[operations.Operation]:
         """Starts to retry the dead and failed tasks that meet the conditions, `rate` tasks per second.
 
-        `state` can also select cancelled tasks, and delayed ones, which then run now.
+        `state` can also select cancelled tasks, and delayed ones, which then run now. `force` is that of `redrive`.
         """
-        members = operations.redrive_members(delay, keep_attempts, saved_state) | {"filter": parameters(conditions)}
+        members = operations.redrive_members(delay, keep_attempts, saved_state, force=force)
+        members |= {"whenFull": when_full, "filter": parameters(conditions)}
         return operations.start(self, path("tasks", "retry"), members, rate, dry_run)
 
     def _artifact(self, task: str, name: str) -> Flow[bytes]:
