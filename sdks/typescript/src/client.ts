@@ -1,7 +1,7 @@
 /** The client: settings, producers and access to every route. */
 import { Artifacts } from "./api/artifacts.js";
 import { Batches } from "./api/batches.js";
-import { DeadLetters, type RedriveOptions } from "./api/dead-letters.js";
+import { type BulkRedriveOptions, DeadLetters, type RedriveOptions } from "./api/dead-letters.js";
 import { type EventOptions, events, type HistoryEntry, type StreamEvent } from "./api/events.js";
 import { CURRENT, filterQuery, type TaskFilter } from "./api/filter.js";
 import type { TaskLogs } from "./api/logs.js";
@@ -216,7 +216,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   }
 
   /** Starts an operation that retries dead and failed tasks. `state` can also select cancelled ones, and delayed ones to run now. */
-  async retryMany(filter: TaskFilter, { delayMs, ...options }: RedriveOptions & OperationOptions = {}): Promise<Operation> {
+  async retryMany(filter: TaskFilter, { delayMs, ...options }: BulkRedriveOptions = {}): Promise<Operation> {
     const delaySeconds = seconds("delayMs", delayMs, 0);
     return this.#routes.act(pathOf("tasks", "retry"), { ...options, delaySeconds, filter: filterQuery(filter) });
   }

@@ -2,7 +2,7 @@
 import type { Batch, BatchOptions, BatchResult, BatchResultOptions, BatchTask, BatchTasks } from "./api/batches.js";
 import type { Interruption } from "./errors.js";
 import { type IsList, type Json, stringify } from "./json.js";
-import type { Dependency, Trace } from "./task.js";
+import type { Dependency, Trace, WhenFull } from "./task.js";
 
 /** A file of a result: its content, or the URL at which it is stored. */
 export type NewArtifact = { name: string; contentType?: string } & ({ content: string | Uint8Array } | { url: string });
@@ -70,6 +70,7 @@ export interface JobCalls {
 export interface ChildOptions {
   /** Of a task's calls with the same key, only the first one counts. */
   key?: string;
+  whenFull?: WhenFull;
 }
 
 export type ChildBatchOptions<H = Handlers> = ChildOptions & Pick<BatchOptions<H>, "name" | "labels" | "callbacks"> & {

@@ -14,7 +14,7 @@ export type {
   CallbackTask,
   IfFailed,
 } from "./api/batches.js";
-export type { DeadFilter, DeadGroup, DeadLetters, RedriveOptions } from "./api/dead-letters.js";
+export type { BulkRedriveOptions, DeadFilter, DeadGroup, DeadLetters, RedriveOptions } from "./api/dead-letters.js";
 export type { EventOptions, HistoryEntry, StreamEvent } from "./api/events.js";
 export type { TaskFilter } from "./api/filter.js";
 export type { AttemptLog, TaskLogs } from "./api/logs.js";
@@ -64,6 +64,7 @@ export type {
   TaskChanges,
   Trace,
   WaitingTask,
+  WhenFull,
 } from "./task.js";
 export type { Token } from "./token.js";
 export type { Warning } from "./warnings.js";

@@ -21,19 +21,22 @@ export const STATE_BYTES_MAX = 64 << 10;
 export const STATE_TOO_LARGE = "state_too_large";
 
 /** What identifies a request that adds children. */
-export interface RequestKey {
+interface RequestKey {
   key: string;
   /** Whether the handler has chosen `key`. Then the server does not compare the tasks with those of other requests. */
   isGiven: boolean;
   batchKey?: string | undefined;
 }
 
+/** The members of a request that adds children, besides the children. */
+export type ChildRequest = RequestKey & Pick<ChildOptions, "whenFull">;
+
 /** The requests of an attempt. */
 export interface LinkRequests {
   /** Also puts the value into `state`. */
   save(name: string, json: string): Promise<void>;
-  addTasks(tasks: readonly AnyTask[], key: RequestKey): Promise<void>;
-  addBatch(batch: Content, key: RequestKey): Promise<Batch>;
+  addTasks(tasks: readonly AnyTask[], request: ChildRequest): Promise<void>;
+  addBatch(batch: Content, request: ChildRequest): Promise<Batch>;
   results(cursor: string | undefined, options: BatchResultOptions): Promise<{ results: BatchResult[]; nextCursor?: string }>;
 }
 
@@ -114,20 +117,20 @@ function checkName(name: string): void {
 const KEY_MISTAKES = { idempotencyKey: "key" };
 
 async function addTasks(link: Link, tasks: Iterable<AnyTask> | AsyncIterable<AnyTask>, options: ChildOptions): Promise<void> {
-  checkNamesStrictly(options, { key: true }, KEY_MISTAKES);
+  checkNamesStrictly(options, { key: true, whenFull: true }, KEY_MISTAKES);
   const digest = createHash("sha256");
   for await (const part of split(tasks)) {
-    if (part.tasks.length > 0) await link.addTasks(part.tasks, keyOf(part, options, digest));
+    if (part.tasks.length > 0) await link.addTasks(part.tasks, { ...keyOf(part, options, digest), whenFull: options.whenFull });
   }
 }
 
 async function addBatch<H>(link: Link, tasks: readonly AnyTask[], options: ChildBatchOptions<H>): Promise<Batch> {
-  checkNamesStrictly(options, { key: true, batchKey: true, name: true, labels: true, callbacks: true }, KEY_MISTAKES);
-  const { name, labels, callbacks, batchKey } = options;
+  checkNamesStrictly(options, { key: true, batchKey: true, name: true, labels: true, callbacks: true, whenFull: true }, KEY_MISTAKES);
+  const { name, labels, callbacks, batchKey, whenFull } = options;
   const batch: Content = { tasks, callbacks, fields: { name, labels } };
   const called = Object.entries(batch.callbacks ?? {}).map(([when, task]) => [when, task && textOf(task)]);
   const digest = createHash("sha256").update(JSON.stringify({ name, labels, called, batchKey }));
-  return link.addBatch(batch, { ...keyOf({ number: 1, texts: tasks.map(textOf) }, options, digest), batchKey });
+  return link.addBatch(batch, { ...keyOf({ number: 1, texts: tasks.map(textOf) }, options, digest), batchKey, whenFull });
 }
 
 /**

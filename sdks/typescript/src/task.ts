@@ -47,6 +47,12 @@ export interface Dependency {
 /** A limit of a queue or a quota of a tenant, at which tasks wait for room. */
 export type RoomLimit = "maxPending" | "maxTasks" | "maxBytes";
 
+/**
+ * What happens to tasks at a `RoomLimit`. With `wait`, they wait for free capacity. With `refuse`, the server refuses new
+ * tasks with status 429, and a bulk redrive skips a task. The server's setting `defaults` selects the default.
+ */
+export type WhenFull = "wait" | "refuse";
+
 /** A task that waits in its batch. `id` is a reference, which `codeq.result` accepts. */
 export interface WaitingTask extends Pick<TaskRecord, "id" | "command" | "payload" | "labels" | "batchId" | "parentTaskId"> {
   /** Its name in the batch, and the limit or the references of the tasks for which it waits. */

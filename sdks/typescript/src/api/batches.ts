@@ -5,11 +5,11 @@ import type { Middleware } from "../middleware.js";
 import { guarded } from "../missing-results.js";
 import { partKey, split } from "../parts.js";
 import { randomKey } from "../random.js";
-import type { CreateOptions, RoomLimit } from "../task.js";
+import type { CreateOptions, RoomLimit, WhenFull } from "../task.js";
 import { type AnyTask, BatchRequests } from "./batch-requests.js";
-import type { RedriveOptions } from "./dead-letters.js";
+import type { BulkRedriveOptions } from "./dead-letters.js";
 import { CURRENT, filterQuery } from "./filter.js";
-import type { Operation, OperationOptions } from "./operations.js";
+import type { Operation } from "./operations.js";
 import { pathOf, type Query, type Routes } from "./routes.js";
 
 /** A task that a batch creates when it reaches a state. */
@@ -50,12 +50,20 @@ export interface BatchOptions<H = Handlers> {
   open?: boolean;
   /** A repeated call with the same key has no further effect. Default: a random key. */
   idempotencyKey?: string;
+  /**
+   * With `repeat`, a redrive also repeats the tasks and callbacks that followed from the failure. With `keep`, it does not.
+   * Child batches follow their parent. The server's setting `defaults` selects the default.
+   */
+  onRedrive?: "repeat" | "keep";
+  /** Applies to the tasks of this call. */
+  whenFull?: WhenFull;
 }
 
 interface AddOptions {
   /** Whether these are the last tasks. */
   seal?: boolean;
   idempotencyKey?: string;
+  whenFull?: WhenFull;
 }
 
 /** `OPEN`: not sealed. `FAILED`: nothing runs, and not all tasks have completed. */
@@ -151,8 +159,16 @@ export function resultsQuery(options: BatchResultOptions): Query {
   return { limit: 500, include: include.length > 0 ? include.join(",") : undefined };
 }
 
-const OPTIONS: Record<keyof BatchOptions, true> = { name: true, labels: true, callbacks: true, open: true, idempotencyKey: true };
-const ADD_OPTIONS: Record<keyof AddOptions, true> = { seal: true, idempotencyKey: true };
+const OPTIONS: Record<keyof BatchOptions, true> = {
+  name: true,
+  labels: true,
+  callbacks: true,
+  open: true,
+  idempotencyKey: true,
+  onRedrive: true,
+  whenFull: true,
+};
+const ADD_OPTIONS: Record<keyof AddOptions, true> = { seal: true, idempotencyKey: true, whenFull: true };
 
 export class Batches<H = Handlers> {
   readonly #routes: Routes;
@@ -180,7 +196,7 @@ export class Batches<H = Handlers> {
     for await (const part of split(tasks)) {
       const idempotencyKey = keyOf(options, part.number);
       const seal = part.isLast && options.open !== true;
-      if (batch) batch = await this.#add(batch.batchId, part.tasks, { seal, idempotencyKey });
+      if (batch) batch = await this.#add(batch.batchId, part.tasks, { seal, idempotencyKey, whenFull: options.whenFull });
       else batch = await this.#create(part.tasks, { ...options, open: !seal, idempotencyKey });
     }
     return batch!;
@@ -197,7 +213,8 @@ export class Batches<H = Handlers> {
     checkNames(options, ADD_OPTIONS);
     let batch: Batch | undefined;
     for await (const part of split(tasks)) {
-      batch = await this.#add(id, part.tasks, { seal: part.isLast && options.seal, idempotencyKey: keyOf(options, part.number) });
+      const idempotencyKey = keyOf(options, part.number);
+      batch = await this.#add(id, part.tasks, { seal: part.isLast && options.seal, idempotencyKey, whenFull: options.whenFull });
     }
     return batch!;
   }
@@ -241,17 +258,18 @@ export class Batches<H = Handlers> {
   }
 
   /** Starts an operation that returns the dead and failed tasks of the batch and of its descendants to their queues. */
-  async redrive(id: string, { delayMs, ...options }: RedriveOptions & OperationOptions = {}): Promise<Operation> {
+  async redrive(id: string, { delayMs, ...options }: BulkRedriveOptions = {}): Promise<Operation> {
     return this.#routes.act(pathOf("batches", id, "redrive"), { ...options, delaySeconds: seconds("delayMs", delayMs, 0) });
   }
 
-  #create(tasks: readonly AnyTask[], { name, labels, callbacks, open, idempotencyKey }: BatchOptions<H>): Promise<Batch> {
-    const fields = { name, labels, open: open === true };
+  #create(tasks: readonly AnyTask[], options: BatchOptions<H>): Promise<Batch> {
+    const { name, labels, callbacks, open, idempotencyKey, onRedrive, whenFull } = options;
+    const fields = { name, labels, open: open === true, onRedrive, whenFull };
     return this.#requests.send({ path: pathOf("batches"), tasks, callbacks, fields, headers: keyHeader(idempotencyKey) });
   }
 
-  #add(id: string, tasks: readonly AnyTask[], { seal, idempotencyKey }: AddOptions): Promise<Batch> {
-    const fields = { seal: seal === true };
+  #add(id: string, tasks: readonly AnyTask[], { seal, idempotencyKey, whenFull }: AddOptions): Promise<Batch> {
+    const fields = { seal: seal === true, whenFull };
     return this.#requests.send({ path: pathOf("batches", id, "tasks"), tasks, fields, headers: keyHeader(idempotencyKey) });
   }
 }

@@ -1,6 +1,6 @@
 /** Dead letters: the tasks whose last attempt has failed. */
 import { seconds } from "../checks.js";
-import type { Task, TaskRecord } from "../task.js";
+import type { Task, TaskRecord, WhenFull } from "../task.js";
 import { CURRENT, filterQuery, type TaskFilter } from "./filter.js";
 import type { Operation, OperationOptions } from "./operations.js";
 import type { ListOptions } from "./list-options.js";
@@ -15,6 +15,15 @@ export interface RedriveOptions {
   priority?: number;
   /** What happens to the saved steps. By default, only a changed payload clears them. */
   savedState?: "keep" | "clear";
+  /**
+   * Ignores unique keys, the order, the size limit and the state of the batch. The server's setting `defaults` selects
+   * the default.
+   */
+  force?: boolean;
+}
+
+export interface BulkRedriveOptions extends RedriveOptions, OperationOptions {
+  whenFull?: WhenFull;
 }
 
 /** Dead letters of one queue with the same error. */
@@ -62,7 +71,7 @@ export class DeadLetters {
   }
 
   /** Returns the selected dead letters to their queues. */
-  async redrive(filter: DeadFilter, { delayMs, ...options }: RedriveOptions & OperationOptions = {}): Promise<Operation> {
+  async redrive(filter: DeadFilter, { delayMs, ...options }: BulkRedriveOptions = {}): Promise<Operation> {
     const delaySeconds = seconds("delayMs", delayMs, 0);
     return this.#routes.act(pathOf("dlq", "redrive"), { ...options, delaySeconds, filter: filterQuery(filter) });
   }

@@ -2,7 +2,7 @@
 import type { AnyTask, Content } from "../api/batch-requests.js";
 import type { Batch, BatchResultOptions } from "../api/batches.js";
 import { CodeqError } from "../errors.js";
-import type { Link, LinkData, LinkRequests, RequestKey } from "../job-calls.js";
+import type { ChildRequest, Link, LinkData, LinkRequests } from "../job-calls.js";
 import { type JsonSettings, parse, stringify } from "../json.js";
 import { type LinkAnswer, type LinkRequest, receiveError, sendError } from "./messages.js";
 
@@ -29,13 +29,13 @@ export class ChildLink implements Link {
     this.state.set(name, json);
   }
 
-  addTasks(tasks: readonly AnyTask[], key: RequestKey): Promise<void> {
-    return this.#request("addTasks", tasks.map((task) => this.#plain(task)), key);
+  addTasks(tasks: readonly AnyTask[], request: ChildRequest): Promise<void> {
+    return this.#request("addTasks", tasks.map((task) => this.#plain(task)), request);
   }
 
-  addBatch({ tasks, callbacks = {}, fields }: Content, key: RequestKey): Promise<Batch> {
+  addBatch({ tasks, callbacks = {}, fields }: Content, request: ChildRequest): Promise<Batch> {
     const called = Object.fromEntries(Object.entries(callbacks).map(([when, task]) => [when, task && this.#plain(task)]));
-    return this.#request("addBatch", { tasks: tasks.map((task) => this.#plain(task)), callbacks: called, fields }, key);
+    return this.#request("addBatch", { tasks: tasks.map((task) => this.#plain(task)), callbacks: called, fields }, request);
   }
 
   results(cursor: string | undefined, options: BatchResultOptions): ReturnType<Link["results"]> {

@@ -4,7 +4,7 @@ import { type Batch, type BatchResultOptions, resultsQuery } from "../api/batche
 import { pathOf, Routes } from "../api/routes.js";
 import type { Calls } from "../calls.js";
 import { CodeqError } from "../errors.js";
-import type { Link, RequestKey } from "../job-calls.js";
+import type { ChildRequest, Link } from "../job-calls.js";
 import { type JsonSettings, stringify } from "../json.js";
 import type { Middleware } from "../middleware.js";
 import { type TaskRecord, taskPath } from "../task.js";
@@ -34,15 +34,15 @@ export class ServerLink implements Link {
     this.state.set(name, json);
   }
 
-  async addTasks(tasks: readonly AnyTask[], { key, isGiven }: RequestKey): Promise<void> {
+  async addTasks(tasks: readonly AnyTask[], { key, isGiven, whenFull }: ChildRequest): Promise<void> {
     const { id, leaseToken } = this.#task;
     const mark = isGiven ? undefined : (written: readonly Written[]) => this.#occurrences.mark(key, written);
-    await this.#requests.send({ path: `${taskPath(id)}/children`, tasks, fields: { leaseToken, key }, mark });
+    await this.#requests.send({ path: `${taskPath(id)}/children`, tasks, fields: { leaseToken, key, whenFull }, mark });
   }
 
-  async addBatch(batch: Content, { key, isGiven, batchKey }: RequestKey): Promise<Batch> {
+  async addBatch(batch: Content, { key, isGiven, batchKey, whenFull }: ChildRequest): Promise<Batch> {
     const { id, leaseToken } = this.#task;
-    const wrap = (json: string): string => withMember(JSON.stringify({ leaseToken, key, batchKey }), "batch", json);
+    const wrap = (json: string): string => withMember(JSON.stringify({ leaseToken, key, batchKey, whenFull }), "batch", json);
     const mark = isGiven ? undefined : (written: readonly Written[]) => new Occurrences().mark(key, written);
     return this.#requests.send({ ...batch, path: `${taskPath(id)}/children`, wrap, mark });
   }
