@@ -113,9 +113,14 @@ func (c *Client) AddToBatch(ctx context.Context, id string, tasks []BatchTask) (
 // key can be empty, and has at most 120 bytes. A later call with the same key and the same tasks in the same order adds
 // only the missing parts.
 func (c *Client) AddToBatchFrom(ctx context.Context, id, key string, tasks func(yield func(BatchTask) bool)) (*Batch, error) {
+	return c.AddToBatchWith(ctx, id, tasks, AddOptions{Key: key})
+}
+
+// AddToBatchWith is [Client.AddToBatchFrom] with options.
+func (c *Client) AddToBatchWith(ctx context.Context, id string, tasks func(yield func(BatchTask) bool), options AddOptions) (*Batch, error) {
 	var batch *Batch
-	parts := partWriter{key: cmp.Or(key, randomHex(16)), send: func(key string, part []json.RawMessage) (err error) {
-		batch, err = c.changeBatch(ctx, batchPath(id, "/tasks"), key, map[string]any{"tasks": part})
+	parts := partWriter{key: cmp.Or(options.Key, randomHex(16)), send: func(key string, part []json.RawMessage) (err error) {
+		batch, err = c.changeBatch(ctx, batchPath(id, "/tasks"), key, wireBatch{Tasks: part, WhenFull: options.WhenFull})
 		return err
 	}}
 	var err error
@@ -188,6 +193,10 @@ type BatchRedrive struct {
 	DryRun bool
 	// SavedState can clear the steps of the tasks.
 	SavedState SavedStateRule
+	// Force is that of [TaskRedrive].
+	Force *bool
+	// WhenFull can skip the tasks whose queue is full.
+	WhenFull FullRule
 }
 
 // RedriveBatch starts an operation that returns the dead and failed tasks of a batch and its descendants to their
@@ -200,7 +209,9 @@ func (c *Client) RedriveBatch(ctx context.Context, id string, options BatchRedri
 		Rate     int            `json:"ratePerSecond,omitempty"`
 		DryRun   bool           `json:"dryRun,omitempty"`
 		Saved    SavedStateRule `json:"savedState,omitempty"`
-	}{Saved: options.SavedState, Delay: seconds(options.Delay), Priority: options.Priority, Rate: options.RatePerSecond, DryRun: options.DryRun}
+		Force    *bool          `json:"force,omitempty"`
+		WhenFull FullRule       `json:"whenFull,omitempty"`
+	}{"", seconds(options.Delay), options.Priority, options.RatePerSecond, options.DryRun, options.SavedState, options.Force, options.WhenFull}
 	if options.KeepAttempts {
 		body.Attempts = "keep"
 	}

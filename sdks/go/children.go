@@ -15,6 +15,7 @@ type childrenRequest struct {
 	BatchKey   string            `json:"batchKey,omitempty"`
 	Tasks      []json.RawMessage `json:"tasks,omitempty"`
 	Batch      *wireBatch        `json:"batch,omitempty"`
+	WhenFull   FullRule          `json:"whenFull,omitempty"`
 }
 
 func (r *running) addChildren(ctx context.Context, request childrenRequest) (*Batch, error) {
@@ -40,6 +41,11 @@ func AddTasks(ctx context.Context, tasks []BatchTask) error { return AddTasksWit
 // AddTasksWithKey is [AddTasks] with a key for the whole call. Only the first call of this task with a key
 // has an effect. The key has at most 120 bytes.
 func AddTasksWithKey(ctx context.Context, key string, tasks []BatchTask) error {
+	return AddTasksWith(ctx, tasks, AddOptions{Key: key})
+}
+
+// AddTasksWith is [AddTasks] with options. The key is that of [AddTasksWithKey].
+func AddTasksWith(ctx context.Context, tasks []BatchTask, options AddOptions) error {
 	current, err := runningOf(ctx, "AddTasks")
 	if err != nil {
 		return err
@@ -48,6 +54,7 @@ func AddTasksWithKey(ctx context.Context, key string, tasks []BatchTask) error {
 	if fault != nil {
 		return fault
 	}
+	key := options.Key
 	parts := partWriter{key: key}
 	var numbers []int
 	isLong := !isOnePart(texts)
@@ -67,7 +74,7 @@ func AddTasksWithKey(ctx context.Context, key string, tasks []BatchTask) error {
 				part[place] = withOccurrence(part[place], numbers[at])
 			}
 		}
-		_, err := current.addChildren(ctx, childrenRequest{Key: partKey, Tasks: part})
+		_, err := current.addChildren(ctx, childrenRequest{Key: partKey, Tasks: part, WhenFull: options.WhenFull})
 		return err
 	}
 	for place := 0; place < len(texts) && err == nil; place++ {
@@ -86,7 +93,7 @@ func digest(texts []json.RawMessage) string {
 
 // AddBatch creates a child batch, which counts as one task in the batch of the handler to which ctx belongs. It cannot
 // be open. As with [AddTasks], this task creates it only once: for each [NewBatch.Key], or else for each content.
-// Without a key, a later attempt that has all its tasks and more extends it.
+// Without a key, a later attempt extends it if it has the same name, labels and callbacks and shares a task with it.
 func AddBatch(ctx context.Context, batch NewBatch) (*Batch, error) {
 	return AddOrExtendBatch(ctx, "", batch)
 }
@@ -100,11 +107,15 @@ func AddOrExtendBatch(ctx context.Context, batchKey string, batch NewBatch) (*Ba
 	if batch.Open {
 		return nil, invalid("a child batch cannot be open; its tasks can add others with AddTasks")
 	}
+	if batch.OnRedrive != "" {
+		return nil, invalid("a child batch cannot have OnRedrive; it follows its parent")
+	}
 	wire, fault := batch.wire()
 	if fault != nil {
 		return nil, fault
 	}
-	return current.addChildren(ctx, childrenRequest{Key: batch.Key, BatchKey: batchKey, Batch: wire})
+	wire.WhenFull = "" // It belongs to the request.
+	return current.addChildren(ctx, childrenRequest{Key: batch.Key, BatchKey: batchKey, Batch: wire, WhenFull: batch.WhenFull})
 }
 
 // BatchResults is [Client.AllBatchResults] for the batch of the handler to which ctx belongs.

@@ -65,7 +65,21 @@ func (c *Client) Redrive(ctx context.Context, id string) (*Task, error) {
 
 // RedriveWith is [Client.Redrive] with a rule for the saved state.
 func (c *Client) RedriveWith(ctx context.Context, id string, saved SavedStateRule) (*Task, error) {
-	return fetch[Task](ctx, c, post(taskPath(id, "/redrive"), Changes{SavedState: saved}).once())
+	return c.RedriveTask(ctx, id, TaskRedrive{SavedState: saved})
+}
+
+// A TaskRedrive contains the options of [Client.RedriveTask].
+type TaskRedrive struct {
+	// SavedState can clear the steps of the task.
+	SavedState SavedStateRule `json:"savedState,omitempty"`
+	// Force ignores unique keys, the order, the size limit and the state of the batch. If it is nil, the server's
+	// setting "defaults" decides.
+	Force *bool `json:"force,omitempty"`
+}
+
+// RedriveTask is [Client.Redrive] with options.
+func (c *Client) RedriveTask(ctx context.Context, id string, options TaskRedrive) (*Task, error) {
+	return fetch[Task](ctx, c, post(taskPath(id, "/redrive"), options).once())
 }
 
 // RedriveDeadLetters starts an operation that returns dead letters to their queues.

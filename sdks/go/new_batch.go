@@ -29,6 +29,37 @@ type NewBatch struct {
 	// WhenEnded is created when no task runs or can start, WhenSucceeded when all tasks have completed, and WhenDied
 	// when the first task has failed or is dead. Each can be nil.
 	WhenEnded, WhenSucceeded, WhenDied *NewTask
+	// OnRedrive also applies to the child batches, which cannot have a rule of their own.
+	OnRedrive RedriveRule
+	// WhenFull applies to Tasks, and not to the tasks that are added later.
+	WhenFull FullRule
+}
+
+// A RedriveRule is what a redrive in a batch does with the tasks and callbacks that followed from the failure. The
+// server's setting "defaults" selects the default.
+type RedriveRule string
+
+// The rules for redrives in a batch.
+const (
+	RepeatOnRedrive RedriveRule = "repeat" // they run again
+	KeepOnRedrive   RedriveRule = "keep"   // they do not run again, and the batch creates each callback once
+)
+
+// A FullRule is what happens to tasks at [PolicyLimits.MaxPending] or at a quota. The server's setting "defaults"
+// selects the default.
+type FullRule string
+
+// The rules for full queues.
+const (
+	WaitWhenFull   FullRule = "wait"   // the tasks wait for free capacity
+	RefuseWhenFull FullRule = "refuse" // the server refuses new tasks with status 429, and a bulk redrive skips a task
+)
+
+// AddOptions contains the options of [Client.AddToBatchWith] and [AddTasksWith].
+type AddOptions struct {
+	// Key identifies the whole call. It can be empty, and has at most 120 bytes.
+	Key      string
+	WhenFull FullRule
 }
 
 // A BatchTask is a task of a new batch.
@@ -66,6 +97,8 @@ type wireBatch struct {
 	Tasks     []json.RawMessage    `json:"tasks"`
 	Callbacks map[string]*wireTask `json:"callbacks,omitempty"`
 	Open      bool                 `json:"open,omitempty"`
+	OnRedrive RedriveRule          `json:"onRedrive,omitempty"`
+	WhenFull  FullRule             `json:"whenFull,omitempty"`
 }
 
 type wireBatchTask struct {
@@ -97,7 +130,7 @@ func (b *NewBatch) wire() (*wireBatch, *Error) {
 			return nil, fault
 		}
 	}
-	return &wireBatch{b.Name, b.Labels, tasks, callbacks, b.Open}, nil
+	return &wireBatch{b.Name, b.Labels, tasks, callbacks, b.Open, b.OnRedrive, b.WhenFull}, nil
 }
 
 // encode returns the task in the format of the API. Equal tasks have the same text, because maps are written sorted.

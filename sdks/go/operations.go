@@ -12,8 +12,12 @@ type Bulk struct {
 	DryRun bool
 	// RatePerSecond is the maximum number of tasks per second. 0 uses the default of the server.
 	RatePerSecond int
-	// SavedState can clear the steps of the tasks. Only a redrive and a retry accept it.
+	// SavedState can clear the steps of the tasks. Only a redrive and a retry accept it, like Force and WhenFull.
 	SavedState SavedStateRule
+	// Force is that of [TaskRedrive].
+	Force *bool
+	// WhenFull can skip the tasks whose queue is full.
+	WhenFull FullRule
 }
 
 // An Operation is a change of many tasks.
@@ -48,12 +52,14 @@ func (c *Client) startOperation(ctx context.Context, path string, bulk Bulk, con
 		return nil, err
 	}
 	body := struct {
-		Filter  url.Values     `json:"filter,omitempty"`
-		DryRun  bool           `json:"dryRun,omitempty"`
-		Rate    int            `json:"ratePerSecond,omitempty"`
-		Confirm string         `json:"confirm,omitempty"`
-		Saved   SavedStateRule `json:"savedState,omitempty"`
-	}{bulk.Filter.query().withoutEmpty(), bulk.DryRun, bulk.RatePerSecond, confirm, bulk.SavedState}
+		Filter   url.Values     `json:"filter,omitempty"`
+		DryRun   bool           `json:"dryRun,omitempty"`
+		Rate     int            `json:"ratePerSecond,omitempty"`
+		Confirm  string         `json:"confirm,omitempty"`
+		Saved    SavedStateRule `json:"savedState,omitempty"`
+		Force    *bool          `json:"force,omitempty"`
+		WhenFull FullRule       `json:"whenFull,omitempty"`
+	}{bulk.Filter.query().withoutEmpty(), bulk.DryRun, bulk.RatePerSecond, confirm, bulk.SavedState, bulk.Force, bulk.WhenFull}
 	return fetch[Operation](ctx, c, post(path, body).once())
 }
 
