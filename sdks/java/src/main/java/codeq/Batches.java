@@ -77,16 +77,19 @@ public final class Batches {
     /** Creates a batch with all its tasks, or with none. */
     public Batch create(NewBatch batch) {
         var body = batch.wireOptions(codeq);
-        body.put("tasks", batch.wireTasks(codeq).toList());
+        body.putAll(Wire.object("whenFull", WhenFull.wire(batch.whenFull), "tasks", batch.wireTasks(codeq).toList()));
         return change(PATH, batch.key, body);
     }
 
-    /** Adds the tasks of {@code more} to an open batch as {@link #addAll} does. It can have only tasks and a key. */
+    /**
+     * Adds the tasks of {@code more} to an open batch as {@link #addAll} does. It can have only tasks, a key and
+     * {@link NewBatch#whenFull}.
+     */
     public Batch add(String id, NewBatch more) {
         if (!more.wireOptions(codeq).isEmpty()) {
             throw CodeqException.invalid("only tasks can be added to a batch");
         }
-        return addInParts(id, more.key, more.wireTasks(codeq));
+        return addInParts(id, more.key, more.wireTasks(codeq), more.whenFull);
     }
 
     /**
@@ -102,12 +105,18 @@ public final class Batches {
      * same tasks in the same order adds only the missing parts.
      */
     public Batch addAll(String id, String key, Stream<BatchTask> tasks) {
-        return addInParts(id, key, tasks.map(task -> task.wire(codeq)));
+        return addAll(id, key, tasks, null);
     }
 
-    private Batch addInParts(String id, String key, Stream<Json.Raw> tasks) {
+    /** Adds the tasks of a stream with a rule for full queues. {@code key} and {@code whenFull} can be null. */
+    public Batch addAll(String id, String key, Stream<BatchTask> tasks, WhenFull whenFull) {
+        return addInParts(id, key, tasks.map(task -> task.wire(codeq)), whenFull);
+    }
+
+    private Batch addInParts(String id, String key, Stream<Json.Raw> tasks, WhenFull whenFull) {
         var path = PATH + Call.segment(id) + "/tasks";
-        var last = Parts.send(orRandom(key), tasks, (partKey, part) -> change(path, partKey, Map.of("tasks", part)));
+        var last = Parts.send(orRandom(key), tasks, (partKey, part) ->
+                change(path, partKey, Wire.object("whenFull", WhenFull.wire(whenFull), "tasks", part)));
         return last != null ? last : get(id);
     }
 

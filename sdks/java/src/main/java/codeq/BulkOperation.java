@@ -74,6 +74,16 @@ public final class BulkOperation {
             return ofRedrive("savedState", rule.wire());
         }
 
+        /** Sets whether a redrive is forced; see {@link Task#redrive(SavedStateRule, boolean)}. */
+        public Plan force(boolean isForced) {
+            return ofRedrive("force", isForced);
+        }
+
+        /** Sets whether a redrive waits at a full queue, or skips the task. */
+        public Plan whenFull(WhenFull rule) {
+            return ofRedrive("whenFull", WhenFull.wire(rule));
+        }
+
         private Plan ofRedrive(String field, Object value) {
             if (!path.endsWith("/redrive") && !path.endsWith("/retry")) {
                 throw CodeqException.invalid("only a redrive has the option " + field);

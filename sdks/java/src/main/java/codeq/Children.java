@@ -22,11 +22,11 @@ final class Children {
         this.parent = parent;
     }
 
-    /** {@code key} is null if each task is recognised on its own. */
-    void addTasks(String key, List<BatchTask> tasks) {
+    /** {@code key} is null if each task is recognised on its own. {@code whenFull} can be null too. */
+    void addTasks(String key, List<BatchTask> tasks, WhenFull whenFull) {
         var wire = tasks.stream().map(task -> task.wire(parent.codeq)).toList();
         if (key != null && !key.isEmpty()) {
-            Parts.send(key, wire.stream(), (partKey, part) -> send(Wire.object("key", partKey, "tasks", part)));
+            Parts.send(key, wire.stream(), (partKey, part) -> send(Wire.object("key", partKey, "tasks", part), whenFull));
             return;
         }
         // In another order, the parts of a long list have other tasks. With the same keys, some would be lost.
@@ -40,7 +40,7 @@ final class Children {
                 boolean needsMark = given.next().key == null && (number > 0 || marked.isEmpty());
                 marked.add(needsMark ? withOccurrence(task, number) : task);
             }
-            return send(Wire.object("key", partKey, "tasks", marked));
+            return send(Wire.object("key", partKey, "tasks", marked), whenFull);
         });
     }
 
@@ -49,6 +49,8 @@ final class Children {
         var wire = batch.wireOptions(parent.codeq);
         if (wire.containsKey("open")) {
             throw CodeqException.invalid("a child batch cannot be open; its tasks can add others with addTasks");
+        } else if (wire.containsKey("onRedrive")) {
+            throw CodeqException.invalid("a child batch cannot have onRedrive; it follows its parent");
         }
         var tasks = new ArrayList<>(batch.wireTasks(parent.codeq).toList());
         var key = batch.key;
@@ -60,7 +62,7 @@ final class Children {
             }
         }
         wire.put("tasks", tasks);
-        return send(Wire.object("key", key, "batchKey", batchKey, "batch", wire));
+        return send(Wire.object("key", key, "batchKey", batchKey, "batch", wire), batch.whenFull);
     }
 
     private synchronized List<Integer> occurrences(String list, List<String> contents) {
@@ -79,8 +81,8 @@ final class Children {
         return new Json.Raw("{\"occurrence\":" + number + "," + task.text().substring(1));
     }
 
-    private Batches.Batch send(Map<String, Object> body) {
-        body.put("leaseToken", parent.data.leaseToken());
+    private Batches.Batch send(Map<String, Object> body, WhenFull whenFull) {
+        body.putAll(Wire.object("leaseToken", parent.data.leaseToken(), "whenFull", WhenFull.wire(whenFull)));
         var batch = parent.codeq.send(Call.post(Call.task(parent.id(), "/children"), body), Batches.Batch.class);
         for (var warning : batch.warnings()) {
             if (warning.field().equals("key") || warning.field().equals("tasks")) {

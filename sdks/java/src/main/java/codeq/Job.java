@@ -127,13 +127,18 @@ public final class Job {
      * has at most 120 bytes.
      */
     public void addTasks(String key, List<BatchTask> tasks) {
-        children().addTasks(key, tasks);
+        addTasks(key, tasks, null);
+    }
+
+    /** Adds tasks with a rule for full queues. {@code key} and {@code whenFull} can be null. */
+    public void addTasks(String key, List<BatchTask> tasks, WhenFull whenFull) {
+        children().addTasks(key, tasks, whenFull);
     }
 
     /**
      * Creates a child batch, which counts as one task in the batch of this task. It cannot be open. As with
      * {@link #addTasks(List)}, this task creates it only once: for each {@link NewBatch#key}, or else for each content.
-     * Without a key, a later attempt that has all its tasks and more extends it.
+     * Without a key, a later attempt extends it if it has the same name, labels and callbacks and shares a task with it.
      */
     public Batches.Batch addBatch(NewBatch batch) {
         return children().addBatch(null, batch);

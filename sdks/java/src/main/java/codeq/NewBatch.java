@@ -3,6 +3,7 @@ package codeq;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.stream.Stream;
@@ -12,12 +13,25 @@ import java.util.stream.Stream;
  * The tasks cannot have idempotency keys.
  */
 public final class NewBatch {
+    /**
+     * What a redrive does with the tasks and callbacks that followed from the failure. The server's setting
+     * {@code defaults} selects the default.
+     */
+    public enum OnRedrive {
+        /** They run again. */
+        REPEAT,
+        /** They do not run again, and the batch creates each callback once. */
+        KEEP
+    }
+
     final List<BatchTask> tasks = new ArrayList<>();
     private final Map<String, String> labels = new TreeMap<>();
     private final Map<String, NewTask> callbacks = new LinkedHashMap<>();
     private String name;
     private boolean isOpen;
+    private String onRedrive;
     String key;
+    WhenFull whenFull;
 
     /** Returns a batch without tasks. */
     public NewBatch() {}
@@ -85,17 +99,29 @@ public final class NewBatch {
         return this;
     }
 
+    /** Sets what a redrive repeats. It also applies to the child batches, which cannot have a rule of their own. */
+    public NewBatch onRedrive(OnRedrive rule) {
+        onRedrive = rule.name().toLowerCase(Locale.ROOT);
+        return this;
+    }
+
+    /** Sets what happens if a queue is full. It does not apply to the tasks that are added later. */
+    public NewBatch whenFull(WhenFull rule) {
+        whenFull = rule;
+        return this;
+    }
+
     /** Returns the tasks in the format of the API. */
     Stream<Json.Raw> wireTasks(Codeq codeq) {
         return tasks.stream().map(task -> task.wire(codeq));
     }
 
-    /** Returns all other fields in the format of the API. */
+    /** Returns the other fields of the batch in the format of the API. The key and {@code whenFull} belong to the request. */
     Map<String, Object> wireOptions(Codeq codeq) {
         var called = new LinkedHashMap<String, Object>();
         callbacks.forEach((when, task) -> called.put(when, task.wire(codeq)));
         return Wire.object(
                 "name", name, "labels", labels.isEmpty() ? null : labels, "callbacks", called.isEmpty() ? null : called,
-                "open", isOpen ? true : null);
+                "open", isOpen ? true : null, "onRedrive", onRedrive);
     }
 }

@@ -67,6 +67,15 @@ public final class Schedules {
             return this;
         }
 
+        /**
+         * Sets whether the interval counts from {@link #startAt} instead of from 1970. The server's setting
+         * {@code defaults} selects the default.
+         */
+        public Times countsFromStart(boolean countsFromStart) {
+            wire.put("countsFromStart", countsFromStart);
+            return this;
+        }
+
         /** Sets the time after which the schedule does not run. */
         public Times endAt(Instant time) {
             wire.put("endAt", time.toString());

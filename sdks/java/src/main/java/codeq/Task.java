@@ -463,6 +463,17 @@ public final class Task {
         return codeq.sendForTask(Call.post(Call.task(id(), "/redrive"), Map.of("savedState", rule.wire())).once());
     }
 
+    /**
+     * Redrives the task with or without force. Otherwise, the server's setting {@code defaults} decides.
+     *
+     * @param rule the rule for the saved state, or null
+     * @param isForced whether to ignore unique keys, the order, the size limit and the state of the batch
+     */
+    public Task redrive(SavedStateRule rule, boolean isForced) {
+        var body = Wire.object("savedState", rule == null ? null : rule.wire(), "force", isForced);
+        return codeq.sendForTask(Call.post(Call.task(id(), "/redrive"), body).once());
+    }
+
     /** Prepares changes to a task that waits or is a dead letter. */
     public TaskEdit edit() {
         return new TaskEdit(this);
