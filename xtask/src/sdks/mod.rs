@@ -3,6 +3,7 @@
 //! Each SDK is a row of `languages::SDKS`. Its steps are shell commands, which `site` runs. The conformance scenarios
 //! follow, and then the tests with the last release (`released`). Languages run side by side.
 
+mod exceptions;
 mod languages;
 mod maven;
 mod released;
@@ -49,6 +50,7 @@ pub(crate) struct SdksArgs {
     #[arg(long, value_name = "SCENARIO", conflicts_with = "all_releases")]
     only: Vec<String>,
     /// Test the compatibility with every release that has SDKs, not only with the last one.
+    /// Today's SDKs then also run the tests of each release since 0.4.0.
     #[arg(long)]
     all_releases: bool,
     /// Do not test the compatibility with a release.
@@ -116,6 +118,7 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     let skips_releases = args.no_releases || args.quick || !args.only.is_empty();
     let releases = if skips_releases { Vec::new() } else { extract(args.all_releases, folder)? };
     let site = Site { folder, program: &program, measured: 0, only: &args.only };
+    releases.iter().filter_map(Sources::defaults).try_for_each(|defaults| site.provide_defaults(defaults))?;
     let jobs = args.jobs.unwrap_or(if is_set("CODEQ_TEST_TIMED") { 1 } else { SIDE_BY_SIDE });
     let (next, begun) = (AtomicUsize::new(0), Instant::now());
     let failures = std::thread::scope(|scope| {
@@ -170,20 +173,31 @@ fn copy_sdks(folder: &Path) -> Result<()> {
 struct Sources {
     version: &'static str,
     commit: &'static str,
-    folder: PathBuf,
+    /// The two copies differ in their `exceptions`.
+    for_todays_sdk: PathBuf,
+    for_released_sdk: PathBuf,
+}
+
+impl Sources {
+    /// The setting `defaults` that its programs need with today's SDK, unless they work without it.
+    fn defaults(&self) -> Option<&'static str> {
+        (self.version == "0.4.0").then_some("0.4")
+    }
 }
 
 /// Extracts the last release, or all that have SDKs, into `folder`.
 fn extract(is_all: bool, folder: &Path) -> Result<Vec<Sources>> {
     let mut extracted = Vec::new();
     for release in RELEASES.iter().rev().take(if is_all { usize::MAX } else { 1 }) {
-        let folder = folder.join(format!("release-{}", release.version));
-        release.extract(&folder)?;
-        for test in released::NO_PROMISES.iter().filter(|_| release.version == LATEST.version) {
-            std::fs::remove_file(folder.join(test)).with_context(|| format!("the release lacks {test}"))?;
-        }
-        if folder.join("sdks/conformance").exists() {
-            extracted.push(Sources { version: release.version, commit: release.commit, folder });
+        let version = release.version;
+        let copy = |kind: &str, is_for_released_sdk: bool| {
+            let folder = folder.join(format!("release-{version}-{kind}"));
+            release.extract(&folder)?;
+            exceptions::apply(version, &folder, is_for_released_sdk).map(|()| folder)
+        };
+        let (for_todays_sdk, for_released_sdk) = (copy("programs", false)?, copy("sdk", true)?);
+        if for_todays_sdk.join("sdks/conformance").exists() {
+            extracted.push(Sources { version, commit: release.commit, for_todays_sdk, for_released_sdk });
         }
     }
     ensure!(!extracted.is_empty(), "the last release has no SDKs");
@@ -214,20 +228,21 @@ fn test(sdk: &Sdk, site: &Site<'_>, args: &SdksArgs) -> Result<()> {
 /// Tests the compatibility of an SDK with a release, in both directions at once.
 fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources, args: &SdksArgs) -> Result<()> {
     let Released { suite, programs, sdk: released_sdk, surface } = &sdk.released;
-    let place = |kind: &str, pairing: &Pairing| {
+    let place = |kind: &str, pairing: &Pairing, sources: &Path| {
         let place = site.place(sdk, format!("{}-{}-{kind}", sdk.name, release.version), pairing.subject)?;
-        symlink(&release.folder, place.folder.join("release"))?;
+        symlink(sources, place.folder.join("release"))?;
         anyhow::Ok(place)
     };
     let if_latest = |step: Step| (release.version == LATEST.version).then_some(step);
     let with_todays_sdk = || {
-        let place = place("programs", programs)?;
+        let mut place = place("programs", programs, &release.for_todays_sdk)?;
+        place.defaults = release.defaults();
         // In 0.3.0, only the guides and the READMEs have programs.
         let is_released = |document: &str| {
             release.version != "0.3.0" || GUIDES.contains(&document) || document.starts_with(sdk.folder)
         };
         for (document, file) in sdk.programs.iter().filter(|(document, _)| is_released(document)) {
-            write_program(sdk, &release.folder.join(document), &place.folder.join(file))?;
+            write_program(sdk, &release.for_todays_sdk.join(document), &place.folder.join(file))?;
         }
         let mut steps = Vec::from_iter([("build", programs.build)].into_iter().chain(manual(sdk)));
         let changed = ["diff", "--name-only", "--diff-filter=a", release.commit, "--", "sdks/conformance"];
@@ -235,14 +250,15 @@ fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources, args: &SdksArgs) -> Resul
             println!("{:28} has run the tests of {} as its own", sdk.name, release.version);
         } else {
             steps.push(("conformance", released::PROGRAM_SCENARIOS));
-            steps.extend(if_latest(("tests", programs.tests)));
+            steps.extend((release.version != "0.3.0").then_some(("tests", programs.tests)));
         }
         site.run_steps(&place, steps)
     };
     let with_released_sdk = || {
         let steps = [("build", released_sdk.build), ("conformance", released::SDK_SCENARIOS)];
         let of_latest = [("tests", released_sdk.tests)].into_iter().chain(surface.map(|script| ("surface", script)));
-        site.run_steps(&place("sdk", released_sdk)?, steps.into_iter().chain(of_latest.filter_map(if_latest)))
+        let place = place("sdk", released_sdk, &release.for_released_sdk)?;
+        site.run_steps(&place, steps.into_iter().chain(of_latest.filter_map(if_latest)))
     };
     if harness::is_timed() {
         return with_todays_sdk().and(with_released_sdk()).map(drop);

@@ -3,25 +3,9 @@
 //!
 //! The runner and the scenarios are those of the release, because they state what it promised. Each pairing has a
 //! folder beside that of its language, whose steps have run before, and a link `release` to the released sources.
+//! `exceptions` lists the tests that do not run unchanged.
 
 use crate::sdks::maven::with_maven;
-
-/// The tests of the last release that state no promise to programs, and so do not run.
-///
-/// A test that a later change breaks belongs here only if it uses private names, or expects a wrong result that the
-/// changelog lists as fixed.
-pub(super) const NO_PROMISES: [&str; 8] = [
-    // These fail when the server gains a field. `cargo xtask surface` notices one that it loses.
-    "crates/client/tests/it/shapes.rs",
-    "sdks/go/shapes_test.go",
-    "sdks/java/src/test/java/codeq/ShapesTest.java",
-    "sdks/python/tests/test_shapes.py",
-    "sdks/typescript/test/shapes.test.ts",
-    // These compare files of the release with each other, or pack them.
-    "sdks/go/readme_test.go",
-    "sdks/java/src/test/java/example/ReadmeTest.java",
-    "sdks/typescript/test/package.test.ts",
-];
 
 /// Runs the scenarios of the release. Before 0.5.0, many of them bound a duration, so only a timed run plays more than
 /// those of a list, and none plays the given one.
@@ -55,7 +39,7 @@ pub(super) struct Pairing {
     pub(super) build: &'static str,
     /// Command that runs it.
     pub(super) subject: &'static str,
-    /// Shell commands that run the tests of the last release with the same SDK, after the build.
+    /// Shell commands that run the tests of the release with the same SDK, after the build.
     pub(super) tests: &'static str,
 }
 
@@ -76,7 +60,8 @@ pub(super) struct Released {
 ///
 /// It is a further member of a workspace that links to the members of the checkout. So cargo selects the features with
 /// which it has built the dependencies for the tests, and does not build them again. For the tests, its library is
-/// today's test server, compiled with that client, and its dependency on the program selects the features.
+/// today's test server, compiled with that client, and its dependency on the program selects the features. That server
+/// reads no variables, so its copy gets the setting `defaults`.
 macro_rules! rust_pairing {
     ($name:literal, $sources:literal) => {
         Pairing {
@@ -106,6 +91,11 @@ macro_rules! rust_pairing {
                 cp -r release/crates/client/tests/it examples/$name/tests
                 touch examples/$name/tests/it/shapes.rs
                 cp -r crates/testserver/src examples/$name
+                if [ -n "$DEFAULTS" ]; then
+                    setting="(\"defaults\", \"$DEFAULTS\")"
+                    sed -i "s/settings.iter().copied()/&.chain([$setting])/" examples/$name/src/lib.rs
+                    grep -F "$setting" examples/$name/src/lib.rs
+                fi
                 printf '%s\n' {base,bytes,codeq,config,harness,server,tempfile}.workspace=true \
                     {http-body-util,hyper,hyper-util}.workspace=true \
                     'anyhow="1"' '[lib]' 'name="codeq_testserver"' >> examples/$name/Cargo.toml
@@ -183,8 +173,7 @@ pub(super) const PYTHON: Released = Released {
         subject: "venv/bin/python release/sdks/python/conformance.py",
         tests: r#"mkdir sdk; cp -r "$SDK"/{src,pyproject.toml} release/sdks/python/{README.md,examples,tests} sdk
             ln -s release/sdks/conformance .; export CHECKOUT=$PWD/release; cd sdk
-            # It expects a refusal that has broken programs of 0.4.0. Today's SDK warns, unless it is `strict`.
-            ../venv/bin/pytest --deselect tests/test_versions.py::test_a_record_is_not_replaced_by_its_defaults
+            ../venv/bin/pytest
             ../../python/django/bin/pytest tests/test_django*.py"#,
     },
     sdk: Pairing {

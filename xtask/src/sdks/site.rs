@@ -10,11 +10,13 @@
 //! | `ONLY` | the runner's options that select scenarios |
 //! | `CACHE` | a folder for downloads that outlasts the run |
 //! | `PRODUCER`, `WORKER`, `SUBJECT` | the commands that run these programs |
+//! | `DEFAULTS` | the setting `defaults` of all servers, or nothing |
 //! | `CODEQ_ENDPOINTS` | the URL of the server |
-//! | `CODEQ_PROGRAM` | the `codeq` binary, which is also on the `PATH` |
+//! | `CODEQ_PROGRAM` | the `codeq` binary, which is also on the `PATH`; with `DEFAULTS`, a script that runs it |
 //!
 //! A step runs once. The package clients repeat failed downloads themselves.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -56,6 +58,8 @@ pub(super) struct Place<'a> {
     name: String,
     pub(super) folder: PathBuf,
     subject: &'static str,
+    /// The setting `defaults` of its servers. It needs [`Site::provide_defaults`].
+    pub(super) defaults: Option<&'static str>,
 }
 
 impl Site<'_> {
@@ -63,7 +67,7 @@ impl Site<'_> {
     pub(super) fn place<'a>(&self, sdk: &'a Sdk, name: String, subject: &'static str) -> Result<Place<'a>> {
         let folder = self.folder.join(&name);
         std::fs::create_dir_all(&folder)?;
-        Ok(Place { sdk, name, folder, subject })
+        Ok(Place { sdk, name, folder, subject, defaults: None })
     }
 
     /// Creates the place of today's SDK, with the programs of its README and the manual.
@@ -75,9 +79,25 @@ impl Site<'_> {
         Ok(place)
     }
 
+    /// Writes the script that runs the binary with this value of the setting `defaults`.
+    ///
+    /// A variable alone would not reach all servers: the harness of the scenarios and of Python's tests removes it.
+    pub(super) fn provide_defaults(&self, defaults: &str) -> Result<()> {
+        let script = self.program_with(Some(defaults));
+        std::fs::create_dir_all(script.parent().context("a file is in a folder")?)?;
+        let binary = self.program.display();
+        std::fs::write(&script, format!("#!/bin/sh\nCODEQ_DEFAULTS={defaults} exec '{binary}' \"$@\"\n"))?;
+        Ok(std::fs::set_permissions(script, std::fs::Permissions::from_mode(0o755))?)
+    }
+
+    fn program_with(&self, defaults: Option<&str>) -> PathBuf {
+        defaults.map_or_else(|| self.program.into(), |defaults| self.folder.join(format!("defaults-{defaults}/codeq")))
+    }
+
     /// Runs steps with a server of their own, and returns the output of the last one.
     pub(super) fn run_steps(&self, place: &Place<'_>, steps: impl IntoIterator<Item = Step>) -> Result<String> {
-        let server = programs::start(self.program, &place.folder.join("data"), &["--raft=false"])?;
+        let server =
+            programs::start(&self.program_with(place.defaults), &place.folder.join("data"), &["--raft=false"])?;
         let mut last = String::new();
         for (name, script) in steps {
             let begun = Instant::now();
@@ -122,7 +142,8 @@ impl Site<'_> {
             .env("MEASURED", self.measured.to_string())
             .env("ONLY", self.only.iter().map(|name| format!("--only={name}")).collect::<Vec<_>>().join(" "))
             .env("CACHE", std::path::absolute(programs::target().join("sdks"))?)
-            .env("CODEQ_PROGRAM", self.program)
+            .env("DEFAULTS", place.defaults.unwrap_or_default())
+            .env("CODEQ_PROGRAM", self.program_with(place.defaults))
             .envs([("PRODUCER", place.sdk.producer), ("WORKER", place.sdk.worker), ("SUBJECT", place.subject)])
             // Without bytecode, each start of a Python program compiles its libraries again.
             .env_remove("PYTHONDONTWRITEBYTECODE")

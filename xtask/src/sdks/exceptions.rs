@@ -1,0 +1,255 @@
+//! The tests of releases that do not run unchanged, each with its reason.
+//!
+//! A test that a change breaks belongs here only if it uses private names, expects a wrong result that the changelog
+//! lists as fixed, or contradicts a later release. Any other failure is a broken promise.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::releases::LATEST;
+use Change::{Remove, Replace, Skip};
+
+/// Changes to the tests of a release that have one reason.
+struct Exception {
+    /// `None` for each release that has the files.
+    release: Option<&'static str>,
+    /// Whether the reason lies in today's server, so that it also applies to the SDK of the release.
+    with_released_sdk: bool,
+    reason: &'static str,
+    /// Each with the path of a file in the sources of the release.
+    changes: &'static [(&'static str, Change)],
+}
+
+enum Change {
+    /// Removes the file.
+    Remove,
+    /// Leaves out the tests with these names or titles.
+    Skip(&'static [&'static str]),
+    /// Replaces the first text with the second one, so that the tests can run.
+    Replace(&'static str, &'static str),
+}
+
+/// Returns an exception for the tests of `release` with today's SDK.
+const fn of(release: &'static str, reason: &'static str, changes: &'static [(&'static str, Change)]) -> Exception {
+    Exception { release: Some(release), with_released_sdk: false, reason, changes }
+}
+
+#[rustfmt::skip]
+const EXCEPTIONS: &[Exception] = &[
+    Exception {
+        release: None,
+        with_released_sdk: true,
+        reason: "They fail when the server gains a field. `cargo xtask surface` notices one that it loses.",
+        changes: &[
+            ("crates/client/tests/it/shapes.rs", Remove),
+            ("sdks/go/shapes_test.go", Remove),
+            ("sdks/java/src/test/java/codeq/ShapesTest.java", Remove),
+            ("sdks/python/tests/test_shapes.py", Remove),
+            ("sdks/typescript/test/shapes.test.ts", Remove),
+        ],
+    },
+    Exception {
+        release: None,
+        with_released_sdk: true,
+        reason: "They compare files of the release with each other, or pack them.",
+        changes: &[
+            ("sdks/go/readme_test.go", Remove),
+            ("sdks/java/src/test/java/example/ReadmeTest.java", Remove),
+            ("sdks/typescript/test/package.test.ts", Remove),
+        ],
+    },
+    of("0.5.0", "It expects a refusal that has broken programs of 0.4.0. The SDK warns, unless it is `strict`.", &[
+        ("sdks/python/tests/test_versions.py", Skip(&["test_a_record_is_not_replaced_by_its_defaults"])),
+    ]),
+    of("0.4.0", "They expect refusals that have broken programs of 0.3.0. Python refuses only if it is `strict`.", &[
+        ("sdks/python/tests/test_values.py", Replace(
+            "Codeq()\n    with app.testing() as server, pytest.raises(error,",
+            "Codeq(strict=True)\n    with app.testing() as server, pytest.raises(error,",
+        )),
+        ("sdks/typescript/test/values.test.ts", Replace("// @ts-expect-error The handler would get a string.", "")),
+        ("sdks/typescript/test/values.test.ts", Skip(&[
+            "an option of another library is refused, and an unknown one causes a warning",
+        ])),
+    ]),
+    of("0.4.0", "They expect a refusal of what 0.5.0 has added: schedules in memory, and Celery's `revoke`.", &[
+        ("sdks/go/task_test.go", Skip(&["TestServerInMemoryRefusesSchedulesAndLists"])),
+        ("sdks/java/src/test/java/codeq/OutcomeTest.java", Skip(&["refusesSchedulesAndListsInMemory"])),
+        ("sdks/python/tests/test_celery_parts.py", Skip(&["test_routes_and_what_reaches_no_queue"])),
+    ]),
+    of("0.4.0", "They expect sequences without a random part. With those, copies of a process have lost tasks.", &[
+        ("sdks/go/session_test.go", Skip(&[
+            "TestFloorWaitsForTheOldestCreation",
+            "TestUnknownOutcomeStartsANewSession",
+            "TestCreateManyMakesKeysRequestByRequest",
+        ])),
+        ("sdks/java/src/test/java/codeq/SessionTest.java", Skip(&[
+            "keepsTheFloorAtTheOldestCreation",
+            "numbersTheTasksWithoutKey",
+            "startsANewSessionAfterAnUnknownOutcome",
+            "makesKeysRequestByRequestWithoutTimeForRetries",
+        ])),
+        ("sdks/python/tests/test_sessions.py", Skip(&[
+            "test_definite_answers_raise_the_floor",
+            "test_a_repeat_sends_the_same_key",
+            "test_an_unknown_outcome_ends_the_session",
+            "test_an_open_creation_holds_the_floor_and_its_cancellation_ends_the_session",
+            "test_many_tasks_get_their_keys_request_by_request",
+            "test_an_item_stays_unknown_after_a_later_definite_error",
+            "test_threads_share_a_session",
+            "test_a_forked_process_has_its_own_session",
+        ])),
+        ("sdks/typescript/test/session.test.ts", Skip(&[
+            "the floor is the lowest sequence that is not settled",
+            "a definite answer settles a key, and an unknown outcome starts a new session",
+            "createMany makes its keys request by request, and repeats a task with its key",
+            "createMany sends no more tasks after a request has failed",
+        ])),
+    ]),
+    of("0.4.0", "Their fake servers take a probe for a call. Since 0.5.0, a client with several endpoints probes.", &[
+        ("crates/client/tests/it/calls.rs", Skip(&[
+            "a_server_that_answers_is_quoted",
+            "the_first_answer_counts_whatever_it_says",
+        ])),
+        ("sdks/go/failover_test.go", Skip(&["TestAttemptsBeforeTheFirstPause", "TestCutStreamContinuesAtOnce"])),
+        ("sdks/java/src/test/java/codeq/FailoverTest.java", Skip(&["triesEachServerAndOneMoreBeforeAPause"])),
+        ("sdks/python/tests/test_calls.py", Skip(&[
+            "test_each_server_and_one_more_attempt_are_tried_before_a_pause",
+            "test_a_full_cluster_is_asked_again_after_the_time_it_named",
+        ])),
+        ("sdks/python/tests/test_failover.py", Skip(&["test_cut_claims_continue_at_the_next_server"])),
+        ("sdks/typescript/test/client.test.ts", Skip(&[
+            "the client sends the current token and understands only codeq servers",
+        ])),
+        ("sdks/typescript/test/failover.test.ts", Skip(&[
+            "${expected.length} attempts at ${count} servers precede the first pause after ${problem.code}",
+            "a worker repeats claims, extensions and results with an unknown outcome at once",
+        ])),
+    ]),
+    of("0.4.0", "It expects an idle worker to hang up. Since 0.5.0 it waits, because a proxy can keep the claim.", &[
+        ("sdks/python/tests/test_stops.py", Skip(&["test_an_idle_worker_hangs_up_on_its_long_claim"])),
+    ]),
+    of("0.4.0", "They use the private names of Celery's results as tasks. Since 0.5.0, results are not tasks.", &[
+        ("sdks/python/tests/test_celery_parts.py", Replace(
+            "from codeq.celery.entries import EMPTY_LIFETIME, KEY_MAX, Entries",
+            "KEY_MAX = 128",
+        )),
+        ("sdks/python/tests/test_celery_parts.py", Skip(&[
+            "test_on_interval_pauses_in_proportion_to_its_duration",
+            "test_values_expire",
+            "test_a_task_counts_once_in_each_round_of_its_chord",
+            "test_a_chord_outlasts_short_results",
+            "test_a_chord_fails_once_when_its_header_is_too_slow",
+            "test_an_ended_chord_keeps_one_value",
+            "test_an_ended_chord_ignores_repeated_tasks_and_can_be_applied_again",
+            "test_a_chord_is_applied_again_before_it_is_closed",
+            "test_a_repeated_task_does_not_fail_a_chord_whose_records_were_just_deleted",
+            "test_a_stalled_task_of_the_next_round_does_not_take_the_place_of_a_deleted_record",
+            "test_a_task_that_cannot_read_its_chord_does_not_reopen_deleted_records",
+            "test_a_chord_with_a_short_lifetime_lets_its_records_expire",
+            "test_a_chord_ends_if_its_worker_dies_before_closing_it",
+            "test_a_failed_cleanup_fails_neither_the_task_nor_the_chord",
+        ])),
+    ]),
+    of("0.4.0", "They use the private names of the HTTP clients that 0.5.0 has replaced with libraries.", &[
+        ("sdks/go/direct_test.go", Remove),
+        ("sdks/java/src/test/java/codeq/DirectTransportTest.java", Remove),
+        ("sdks/typescript/test/http.test.ts", Replace(
+            r#"import { ResponseReader } from "../src/http/response.js";"#,
+            "declare const ResponseReader: any;",
+        )),
+        ("sdks/typescript/test/http.test.ts", Skip(&[
+            "a response is read from pieces of any size",
+            "a response that is invalid, too large or cut off is no answer",
+        ])),
+    ]),
+    of("0.4.0", "They call a private constructor, whose parameter has another type now.", &[
+        ("sdks/java/src/test/java/codeq/FailoverTest.java", Replace(
+            r#"List.of(letters.split(""))"#,
+            r#"new Cluster(List.of(letters.split("")))"#,
+        )),
+        ("sdks/java/src/test/java/codeq/FaultTest.java", MEMORY_CLUSTER),
+        ("sdks/java/src/test/java/codeq/RefusalTest.java", MEMORY_CLUSTER),
+    ]),
+    of("0.4.0", "It hides the optional libraries by name, and Spring Boot 3 has added one.", &[
+        ("sdks/spring-boot/src/test/java/codeq/spring/HandlerTest.java", Replace(
+            r#""org.springframework.boot.health","#,
+            r#""org.springframework.boot.health", "org.springframework.boot.actuate","#,
+        )),
+    ]),
+    of("0.4.0", "It takes any operation for an extension. Since 0.5.0, advancing the clock is one too.", &[
+        ("crates/client/tests/it/worker.rs", Replace(
+            "// The next operation is an extension,",
+            "let before = before.max(operations(&client).await); //",
+        )),
+    ]),
+    of("0.4.0", "They start `codeq dev`, which cannot have the defaults of 0.4.0 because it reads no variables.", &[
+        ("sdks/typescript/test/server.ts", Replace("isDev = settings.length === 0", "isDev: boolean = false")),
+    ]),
+    of("0.4.0", "They have races: with the workers of other tests, and with the start of a handler.", &[
+        ("sdks/go/server_test.go", Replace(
+            "TestDeadLettersAndLists(t *testing.T) {\n\tclient, queue := realServer(t)",
+            "TestDeadLettersAndLists(t *testing.T) {\n\tclient, queue := realServerAlone(t)",
+        )),
+        ("sdks/typescript/test/worker.test.ts", Replace(
+            "state !== \"LEASED\") await sleep(10);\n  return { worker",
+            "progress !== 1) await sleep(10);\n  return { worker",
+        )),
+        ("sdks/typescript/test/worker.test.ts", Replace(
+            "{ signal }) => { await sleep(ms,",
+            "{ signal, progress }) => { void progress(1); await sleep(ms,",
+        )),
+    ]),
+];
+
+const MEMORY_CLUSTER: Change =
+    Replace(r#"List.of("memory"), Credentials"#, r#"new Cluster(List.of("memory")), Credentials"#);
+
+/// Applies the exceptions of the release `version` to its sources in `folder`.
+///
+/// # Errors
+/// Fails if the sources lack a file, test or text that an exception names.
+pub(super) fn apply(version: &str, folder: &Path, is_for_released_sdk: bool) -> Result<()> {
+    let applies = |each: &&Exception| {
+        each.release.is_none_or(|release| release == version) && (each.with_released_sdk || !is_for_released_sdk)
+    };
+    for Exception { release, reason, changes, .. } in EXCEPTIONS.iter().filter(applies) {
+        let may_lack_files = release.is_none() && version != LATEST.version;
+        for (file, change) in changes.iter().filter(|(file, _)| !may_lack_files || folder.join(file).exists()) {
+            let changed = change.apply(&folder.join(file));
+            changed.with_context(|| format!("cannot apply the exception \"{reason}\" to {file} of {version}"))?;
+        }
+    }
+    Ok(())
+}
+
+impl Change {
+    fn apply(&self, file: &Path) -> Result<()> {
+        match self {
+            Remove => Ok(std::fs::remove_file(file)?),
+            Skip(names) => names.iter().try_for_each(|name| skip(file, name)),
+            Replace(old, new) => replace(file, old, new),
+        }
+    }
+}
+
+/// Changes the definition of the test `name` so that its runner leaves it out.
+fn skip(file: &Path, name: &str) -> Result<()> {
+    let (old, new) = match file.extension().and_then(|extension| extension.to_str()) {
+        Some("go") => ("func ", "func skipped"),
+        Some("java") => ("void ", "@org.junit.jupiter.api.Disabled void "),
+        Some("py") => ("def ", "def skipped_"),
+        Some("rs") => ("async fn ", "#[ignore] async fn "),
+        Some("ts") if name.contains("${") => ("test(`", "test.skip(`"),
+        Some("ts") => ("test(\"", "test.skip(\""),
+        _ => bail!("the language of the file is unknown"),
+    };
+    replace(file, &format!("{old}{name}"), &format!("{new}{name}"))
+}
+
+fn replace(file: &Path, old: &str, new: &str) -> Result<()> {
+    let text = std::fs::read_to_string(file)?;
+    let count = text.matches(old).count();
+    ensure!(count == 1, "the file contains `{old}` {count} times instead of once");
+    Ok(std::fs::write(file, text.replace(old, new))?)
+}
