@@ -308,6 +308,12 @@ pub trait StateMachine: Sized + Send + 'static {
         false
     }
 
+    /// Returns whether no further request should follow an operation in its entry.
+    fn ends_entry(operation: &[u8]) -> bool {
+        let _ = operation;
+        false
+    }
+
     /// Decides whether to propose an operation. For `Nothing`, lists in `keys` the events that would change the
     /// decision.
     fn admit(&self, operation: &[u8], keys: &mut Vec<WaitKey>) -> Admission<Self::Outcome> {

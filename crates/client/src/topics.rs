@@ -6,6 +6,7 @@ use bytes::Bytes;
 use hyper::Method;
 use hyper::header::{HeaderValue, IF_MATCH};
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -137,14 +138,27 @@ impl Client {
         self.ask(&call).await
     }
 
-    /// Sets the field `spread` in the policy of the queue `name`. `true` spreads the queue over all shards, which
-    /// cannot be undone. `false` keeps a new queue in one shard. [`QueueStats`](crate::QueueStats) shows the result.
+    /// Sets the field `spread` in the policy of the queue `name`. `true` spreads the queue over all shards, and
+    /// `false` keeps it in one shard or returns it there. [`QueueStats`](crate::QueueStats) shows the result.
     ///
     /// # Errors
-    /// See [`Error`]. `policy_invalid` if a limit of the queue needs one shard, or for `false` if it is spread.
+    /// See [`Error`].
     pub async fn set_queue_spread(&self, name: &str, spread: bool) -> Result<VersionedPolicy, Error> {
-        let (path, change) = (format!("{TOPICS}/{}", path_segment(name)), serde_json::json!({"spread": spread}));
-        self.ask(&self.prepare(Method::PATCH, &path, body(&change), Repeat::Always)?).await
+        self.change_policy(name, &json!({"spread": spread})).await
+    }
+
+    /// Limits the ready and delayed tasks of each fairness key in the queue `name`, or removes that limit.
+    /// [`Client::set_queue_policy`] replaces the whole policy, and so removes it too.
+    ///
+    /// # Errors
+    /// See [`Error`]. `policy_invalid` if the number is out of range.
+    pub async fn set_max_pending_per_key(&self, name: &str, most: Option<u64>) -> Result<VersionedPolicy, Error> {
+        self.change_policy(name, &json!({"limits": {"maxPendingPerKey": most}})).await
+    }
+
+    async fn change_policy(&self, name: &str, change: &Value) -> Result<VersionedPolicy, Error> {
+        let path = format!("{TOPICS}/{}", path_segment(name));
+        self.ask(&self.prepare(Method::PATCH, &path, body(change), Repeat::Always)?).await
     }
 
     /// Deletes the policy of the queue `name`, if it has one. Its tasks stay, and the settings of the server apply to

@@ -533,6 +533,11 @@ impl StateMachine for QueueMachine {
         codec::resets_time(operation)
     }
 
+    fn ends_entry(operation: &[u8]) -> bool {
+        // Nothing in the present state bounds what claims take from each lane under a new policy.
+        codec::sets_policy(operation)
+    }
+
     fn admit(&self, operation: &[u8], keys: &mut Vec<WaitKey>) -> Admission<Outcome> {
         if let Some(claim) = codec::decode_claim(operation)
             && self.store.next_for(&claim).is_none()
@@ -540,8 +545,8 @@ impl StateMachine for QueueMachine {
             self.store.claim_keys(&claim, keys);
             return Admission::Nothing(Outcome::Claimed(Vec::new()));
         }
-        let refusal = if is_creation(operation) && self.store.tasks().has_policies() {
-            plain_creation(operation).ok().and_then(|create| queue_refusal(&self.store, &create))
+        let refusal = if is_creation(operation) {
+            queue_refusal(&self.store, operation)
         } else if let Some(schedule) = self.features.schedules.run_by(operation) {
             self.capacity().refusal_of_run(schedule)
         } else {

@@ -13,10 +13,11 @@ use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, CreationKey};
 use crate::types::id::TaskKey;
 use crate::types::idempotency::scope_digest;
-use crate::types::op::{Op, Redrive};
+use crate::types::op::{Op, Redrive, SetPolicy};
 use crate::types::outbox::OutboxOp;
 use crate::types::query::Query;
 use crate::types::schedules::ScheduleOp;
+use crate::types::spread::Mirror;
 
 /// The state through which operations find tasks that they do not name. Within an entry it can only come to refer to
 /// tasks that the entry has created or redriven.
@@ -58,6 +59,7 @@ impl References<'_> {
                 reach.tasks.extend(self.bound_task(&create).filter(|_| is_unique).map(live));
             }
             Op::Claim(claim) => {
+                reach.claims_follow_policy |= !reach.policies.is_empty();
                 let any = claim.commands.is_empty().then_some(None);
                 for command in claim.commands.iter().copied().map(Some).chain(any) {
                     *reach.claims.entry((claim.tenant, command)).or_default() += usize::from(claim.count);
@@ -73,7 +75,7 @@ impl References<'_> {
             Op::Edit(edit) | Op::Rewrite(edit) => reach.tasks.push(live(edit.task)),
             Op::Readmit(redrive) | Op::Redrive(redrive) => {
                 reach.tasks.push(ended(redrive.task));
-                reach.tasks.extend(self.rival(&redrive).map(live));
+                reach.tasks.extend(self.rivals(&redrive).into_iter().flatten().flatten().map(live));
             }
             Op::Amend(amend) => reach.tasks.push(ended(amend.task)),
             Op::Delete(delete) => reach.tasks.push(ended(delete.task)),
@@ -83,7 +85,12 @@ impl References<'_> {
             Op::Schedule(ScheduleOp::Step(step)) => reach.tasks.extend(self.schedules.overlapped(&step).map(live)),
             Op::BulkStep(step) => step.items.iter().for_each(|item| self.add(item, reach)),
             Op::Outbox(OutboxOp::Deliver(delivery)) => delivery.operations.iter().for_each(|op| self.add(op, reach)),
-            Op::Pause { .. } | Op::SetPolicy(_) | Op::Mirror(_) | Op::DeleteQueue { .. } => reach.closes_queues = true,
+            Op::SetPolicy(SetPolicy { tenant, command, policy, .. })
+            | Op::Mirror(Mirror { tenant, command, policy, .. }) => {
+                reach.closes_queues = true;
+                reach.policies.push((tenant, command, policy));
+            }
+            Op::Pause { .. } | Op::DeleteQueue { .. } => reach.closes_queues = true,
             // A batch changes tasks only through the outbox. Its tasks, and those of schedules, have no unique keys.
             Op::Batch(_)
             | Op::Callback(
@@ -128,10 +135,13 @@ impl References<'_> {
         self.store.bound_task(&key.scope)
     }
 
-    /// Returns the task that holds the unique key of a task that is redriven.
-    fn rival(&self, redrive: &Redrive<'_>) -> Option<TaskKey> {
+    /// Returns the tasks that have the unique key and the turn of a task that is redriven.
+    fn rivals(&self, redrive: &Redrive<'_>) -> Option<[Option<TaskKey>; 2]> {
         let task = record::decode(redrive.record, self.store.id(redrive.task.0)).ok()?;
-        task.options?.idempotency_mode?;
-        self.store.bound_task(&scope_digest(&task.tenant, &task.command, &task.idempotency_key))
+        let options = task.options.as_ref()?;
+        let scope = options.idempotency_mode.map(|_| scope_digest(&task.tenant, &task.command, &task.idempotency_key));
+        let turn = self.store.queue_id(&task.tenant, &task.command).zip(options.ordering_key.as_deref());
+        let holder = turn.and_then(|(queue, name)| self.store.turn_holder(queue, name));
+        Some([scope.and_then(|scope| self.store.bound_task(&scope)), holder.map(TaskKey)])
     }
 }

@@ -404,9 +404,11 @@ fn queue_policy() -> impl Strategy<Value = QueuePolicy> {
         let rate = rate.prop_map(|(starts, burst, period)| Rate { starts, burst, period });
         proptest::option::weighted(0.3, rate)
     };
-    let limits = (some(6), some(4), some(3), some(3), rate(), rate());
-    let limits = limits.prop_map(|(pending, in_flight, consumers, in_flight_per_key, rate, rate_per_key)| {
-        QueueLimits { pending, in_flight_per_key, in_flight, consumers, rate, rate_per_key, payload_bytes: None }
+    let limits = ((some(6), some(4), some(3), rate()), (some(3), some(3), rate()));
+    let limits = limits.prop_map(|((pending, in_flight, consumers, rate), of_keys)| {
+        let (pending_per_key, in_flight_per_key, rate_per_key) = of_keys;
+        let of_queue = QueueLimits { pending, in_flight, consumers, rate, ..QueueLimits::default() };
+        QueueLimits { pending_per_key, in_flight_per_key, rate_per_key, ..of_queue }
     });
     let backoff = proptest::option::weighted(0.2, (0..5usize).prop_map(|place| BackoffPolicy::NAMES[place].0));
     let tiers = proptest::collection::btree_set(0..=10u8, 0..3);

@@ -240,7 +240,13 @@ impl<C> Batch<C> {
     }
 
     /// Forms an entry from waiting requests, up to the limits. A larger request gets an entry of its own.
-    pub(crate) fn form(&mut self, header: &EntryInfo, operations_max: usize, bytes_max: usize) -> NewEntry<C> {
+    pub(crate) fn form(
+        &mut self,
+        header: &EntryInfo,
+        operations_max: usize,
+        bytes_max: usize,
+        ends_entry: impl Fn(&[u8]) -> bool,
+    ) -> NewEntry<C> {
         let mut data = Vec::with_capacity(HEADER + self.bytes.min(bytes_max));
         put_header(header, &mut data);
         let mut requests = Vec::new();
@@ -260,10 +266,14 @@ impl<C> Batch<C> {
             operations += taken.len();
             bytes += taken.size();
             data.extend_from_slice(&taken.bytes);
+            let is_last = taken.iter().any(&ends_entry);
             if let Some(retry) = &mut pending.retry {
                 retry.operations = taken;
             }
             requests.push(pending);
+            if is_last {
+                break;
+            }
         }
         self.requests -= requests.len();
         self.bytes -= bytes;
@@ -338,13 +348,13 @@ mod tests {
     fn an_entry_takes_whole_requests_up_to_its_limits() {
         let header = EntryInfo { term: Term(3), index: Index(9), stamps: Stamps::default(), seed: [5; 16] };
         let mut batch = Batch::new();
-        for sizes in [&[1, 1][..], &[1], &[1, 1], &[5000], &[1]] {
+        for sizes in [&[1, 1][..], &[1], &[1, 1], &[5000], &[1], &[9], &[1]] {
             let (operations, pending) = request(sizes);
             batch.push(7, operations, pending);
         }
-        let counts: Vec<Vec<usize>> = (0..4)
+        let counts: Vec<Vec<usize>> = (0..5)
             .map(|_| {
-                let formed = batch.form(&header, 3, 1000);
+                let formed = batch.form(&header, 3, 1000, |operation| operation.len() == 9);
                 let (read, rest) = read_entry(Index(9), &formed.data).expect("it was formed here");
                 assert_eq!((read.term, read.seed), (Term(3), [5; 16]));
                 let all: usize = formed.requests.iter().map(|request| request.count).sum();
@@ -352,8 +362,8 @@ mod tests {
                 formed.requests.iter().map(|request| request.count).collect()
             })
             .collect();
-        // The request that exceeds the limit gets an entry of its own.
-        assert_eq!(counts, [vec![2, 1], vec![2], vec![1], vec![1]]);
+        // The request that exceeds the limit gets an entry of its own, and the one of 9 bytes ends its entry.
+        assert_eq!(counts, [vec![2, 1], vec![2], vec![1], vec![1, 1], vec![1]]);
         assert!(batch.is_empty());
         assert_eq!((batch.len(), batch.bytes), (0, 0));
     }
@@ -373,7 +383,8 @@ mod tests {
             push(0, &[1]);
             let mut first = Vec::new();
             while !first.contains(&0) || first.iter().filter(|client| **client == 2).count() < 40 {
-                first.extend(batch.form(&header, 512, 256 << 10).requests.into_iter().filter_map(|one| one.client));
+                let formed = batch.form(&header, 512, 256 << 10, |_| false);
+                first.extend(formed.requests.into_iter().filter_map(|one| one.client));
             }
             let operations = first.iter().filter(|client| **client == 1).count() * sizes.len();
             assert!(operations <= 512, "{operations} operations came first");

@@ -1397,7 +1397,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             entries += 1;
             header.index = header.index.next();
             header.seed = seeds();
-            let formed = self.batch.form(&header, operations_max, self.config.entry_bytes_max);
+            let formed = self.batch.form(&header, operations_max, self.config.entry_bytes_max, S::ends_entry);
             let bytes = formed.data.len() as u64;
             match self.group.propose(term, formed.data) {
                 Ok(()) => {

@@ -167,6 +167,11 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             let detail = "the queue has as many waiting tasks as its policy allows (limits.maxPending); retry later";
             Problem::new(Code::QueueFull, detail).retry_after(1000)
         }
+        Rejection::KeyFull => {
+            let detail = "the fairness key has as many waiting tasks as the policy of the queue allows \
+                          (limits.maxPendingPerKey); retry later. Tasks with other keys are accepted";
+            Problem::new(Code::QueueFull, detail).field("fairnessKey").retry_after(1000)
+        }
         Rejection::PayloadTooLarge { most } => {
             let detail = format!("the policy of the queue limits payloads to {most} bytes (limits.maxPayloadBytes)");
             Problem::new(Code::PayloadTooLarge, detail).field("payload")

@@ -50,6 +50,7 @@ const LIMITS: readonly Rule[] = [
     hint: "Instead of claims per minute, for example 10m",
   }),
   rule("limits.claimBurst", "Claims at once", "claim-burst", "limit"),
+  rule("limits.maxPendingPerKey", "Waiting tasks per fairness key", "max-pending-per-key", "limit"),
   rule("limits.maxInFlightPerKey", "Leased tasks per fairness key", "max-in-flight-per-key", "limit"),
   rule("limits.claimsPerMinutePerKey", "Claims per minute per key", "claims-per-minute-per-key", "limit"),
   rule("limits.claimIntervalSecondsPerKey", "Time between claims per key", "claim-interval-per-key", "interval"),

@@ -584,13 +584,13 @@ impl<'a> Model<'a> {
         match name.and_then(|key| self.bound.get(&(queue, key))) {
             // The task of a batch has waited for room, or needs none.
             None if options.batch.is_some() => {}
-            None => self.check_room(queue)?,
+            None => self.check_room_for(create)?,
             Some(binding) => {
                 let first = self.task(binding.task);
                 match self.match_key(create, binding) {
                     KeyMatch::Same => return Ok(Outcome::Replayed(first)),
                     KeyMatch::Other => return Err(Rejection::KeyConflict { first }),
-                    KeyMatch::Over => self.check_room(queue)?,
+                    KeyMatch::Over => self.check_room_for(create)?,
                     KeyMatch::Replaced => {
                         self.check_growth(first.key.0, create.payload.len())?;
                         self.end_cancelled(first.key.0, "REPLACED");
@@ -653,7 +653,7 @@ impl<'a> Model<'a> {
         while grants.len() < usize::from(claim.count) {
             let Some((priority, queue, key)) = self.next(claim) else { break };
             if self.has_expired(key) {
-                if self.expired >= self.due_per_entry {
+                if self.expired >= self.due_per_entry || (self.has_adopted && self.has_keys(key)) {
                     break;
                 }
                 self.expired += 1;

@@ -212,7 +212,9 @@ fn shard_log(
 fn must_be_in_log(row: &Row, found: bool) -> bool {
     let has_no_effect = || match row.applied() {
         Some(Outcome::Claimed(grants)) => grants.is_empty(),
-        Some(Outcome::Rejected(Rejection::QueueFull)) => matches!(row.seen.call.op(), Some(Op::Create(_))),
+        Some(Outcome::Rejected(Rejection::QueueFull | Rejection::KeyFull)) => {
+            matches!(row.seen.call.op(), Some(Op::Create(_)))
+        }
         _ => false,
     };
     match row.kind {

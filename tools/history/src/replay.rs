@@ -11,7 +11,7 @@ use base::{Index, Millis, ShardId};
 use queue::batches::batch_text;
 use queue::op::{Credential, End, ReadyAt};
 use queue::outcome::Grant;
-use queue::{Op, Outcome, Rejection, TaskId};
+use queue::{Op, Outcome, TaskId};
 
 use crate::History;
 use crate::blame::{self, Blame};
@@ -164,7 +164,7 @@ impl<'a> Replay<'a> {
                 self.reached.nothing(claim, &self.model);
                 Outcome::Claimed(Vec::new())
             }
-            Op::Create(create) if self.model.is_full(create) => Outcome::Rejected(Rejection::QueueFull),
+            Op::Create(create) if let Some(rejection) = self.model.full_for(create) => Outcome::Rejected(rejection),
             _ => self.model.clone().apply(op),
         }
     }

@@ -33,7 +33,7 @@ pub const LEASE_SECONDS_MAX: u64 = 7 * 86_400;
 /// Maximum time for which an idempotency key remains bound.
 pub const WINDOW_SECONDS_MAX: u64 = 30 * 86_400;
 
-/// A type for the limits in a policy. The Rust SDK has a second one, because its released type cannot get fields.
+/// A type for the limits in a policy. The Rust SDK has further ones, because its released types cannot get fields.
 pub trait Limits: Default + PartialEq + Serialize + DeserializeOwned {}
 
 impl Limits for TopicLimits {}
@@ -217,6 +217,10 @@ pub struct TopicLimits {
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub max_payload_bytes: Option<i64>,
+    /// Maximum number of ready and delayed tasks with the same fairness key. The server refuses further ones of that key.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(range(min = 1, max = LIMIT_MAX))]
+    pub max_pending_per_key: Option<i64>,
     /// Maximum number of leased tasks with the same fairness key at one time.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]

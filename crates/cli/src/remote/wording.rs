@@ -57,6 +57,7 @@ const POLICY: [FieldFlag; 31] = [
     ("limits.claimIntervalSecondsPerKey", "--claim-interval-per-key", " in seconds"),
     ("limits.claimBurst", "--claim-burst", ""),
     ("limits.maxPayloadBytes", "--max-payload-bytes", ""),
+    ("limits.maxPendingPerKey", "--max-pending-per-key", ""),
     ("limits.maxInFlightPerKey", "--max-in-flight-per-key", ""),
     ("limits.claimsPerMinutePerKey", "--claims-per-minute-per-key", ""),
     ("limits.claimBurstPerKey", "--claim-burst-per-key", ""),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::Code;
 use api::v1::Topic;
 use clap::{Args, Subcommand};
-use client::{AnyRequest, Client, QueuePolicy, path_segment};
+use client::{AnyRequest, Client, path_segment};
 use serde_json::Value;
 
 use crate::duration::seconds;
@@ -99,6 +99,9 @@ pub(crate) struct SetArgs {
     /// Maximum number of ready and delayed tasks. The server refuses further ones.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     max_pending: Option<Limit>,
+    /// Maximum number of ready and delayed tasks with the same fairness key. The server refuses further ones of that key.
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_pending_per_key: Option<Limit>,
     /// Maximum size of a payload in bytes.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     max_payload_bytes: Option<Limit>,
@@ -264,14 +267,14 @@ fn add_options(record: &mut Record, prefix: &str, object: &Value) {
 
 impl SetArgs {
     /// Changes the fields whose options were given.
-    fn apply(&self, policy: &mut QueuePolicy) -> anyhow::Result<()> {
+    fn apply(&self, policy: &mut api::v1::TopicPolicy) -> anyhow::Result<()> {
         fn put<T: Clone>(field: &mut T, given: Option<&T>) {
             if let Some(given) = given {
                 field.clone_from(given);
             }
         }
         let whole = |given: Option<Duration>| given.map(|length| length.as_secs_f64().ceil() as i64);
-        let QueuePolicy { retention, backoff, lease, limits, .. } = policy;
+        let api::v1::TopicPolicy { retention, backoff, lease, limits, .. } = policy;
         put(&mut limits.max_in_flight, self.max_in_flight.as_ref());
         put(&mut limits.max_in_flight_per_key, self.max_in_flight_per_key.as_ref());
         let (per_minute, interval, burst) = (self.claims_per_minute, self.claim_interval, self.claim_burst);
@@ -289,6 +292,7 @@ impl SetArgs {
             &mut limits.claim_burst_per_key,
         ])?;
         put(&mut limits.max_pending, self.max_pending.as_ref());
+        put(&mut limits.max_pending_per_key, self.max_pending_per_key.as_ref());
         put(&mut limits.max_payload_bytes, self.max_payload_bytes.as_ref());
         put(&mut backoff.policy, self.backoff.as_ref());
         put(&mut backoff.base_seconds, self.backoff_base.map(seconds).as_ref());

@@ -321,6 +321,17 @@ pub(crate) fn resets_time(bytes: &[u8]) -> bool {
     bytes == [RESET_TIME]
 }
 
+/// Returns whether an encoded operation can change the policy of a queue.
+pub(crate) fn sets_policy(bytes: &[u8]) -> bool {
+    match bytes.first() {
+        Some(&(SET_POLICY | MIRROR)) => true,
+        Some(&OUTBOX) => {
+            matches!(decode(bytes), Ok(Op::Outbox(OutboxOp::Deliver(all))) if all.operations.iter().any(|op| sets_policy(op)))
+        }
+        _ => false,
+    }
+}
+
 /// Decodes the output of [`encode`].
 ///
 /// # Errors

@@ -84,6 +84,7 @@ const WRONG_SHARD: u8 = 64;
 const IS_SPREAD: u8 = 65;
 const TOO_MANY_SPREAD: u8 = 66;
 const KEY_COLLISION: u8 = 70;
+const KEY_FULL: u8 = 71;
 
 /// Appends the encoded `outcome` to `bytes`.
 pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
@@ -250,6 +251,7 @@ fn put_rejection(rejection: &Rejection, bytes: &mut Vec<u8>) {
         Rejection::OperationState => bytes.put_u8(OPERATION_STATE),
         Rejection::TooManyOperations => bytes.put_u8(TOO_MANY_OPERATIONS),
         Rejection::QueueFull => bytes.put_u8(QUEUE_FULL),
+        Rejection::KeyFull => bytes.put_u8(KEY_FULL),
         Rejection::PayloadTooLarge { most } => {
             bytes.put_u8(PAYLOAD_TOO_LARGE);
             bytes.put_varint(*most);
@@ -320,6 +322,7 @@ fn rejection(r: &mut Reader<'_>) -> Result<Rejection, Malformed> {
         OPERATION_STATE => Rejection::OperationState,
         TOO_MANY_OPERATIONS => Rejection::TooManyOperations,
         QUEUE_FULL => Rejection::QueueFull,
+        KEY_FULL => Rejection::KeyFull,
         PAYLOAD_TOO_LARGE => Rejection::PayloadTooLarge { most: r.varint()? },
         VERSION_MISMATCH => Rejection::VersionMismatch { current: r.varint()? },
         NO_CALLBACK => Rejection::NoCallback,

@@ -233,11 +233,13 @@ impl QueuePolicy {
             in_flight: _,
             consumers: _,
             rate,
+            pending_per_key,
             in_flight_per_key: _,
             rate_per_key,
         } = limits;
         let is_contrary = spread.is_some_and(|shards| shards > 0) && !self.allows_spreading();
-        let own = latest([(spread.is_some(), V0_5), (is_contrary, V0_6)]).max(backoff.since());
+        let own = latest([(spread.is_some(), V0_5), (is_contrary || pending_per_key.is_some(), V0_6)]);
+        let own = own.max(backoff.since());
         [rate, rate_per_key].into_iter().flatten().map(|rate| rate.since()).fold(own, Version::max)
     }
 }

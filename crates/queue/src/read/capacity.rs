@@ -62,7 +62,7 @@ impl Capacity<'_> {
         let create = plain_creation(&schedule.task).expect("a schedule stores a creation");
         let of_batch = self.features.observers.batches.check_new(create.tenant).err();
         let of_batch = of_batch.filter(|_| schedule.task().starts_batch());
-        self.refusal_for(create.tenant).or(of_batch).or_else(|| queue_refusal(self.store, &create))
+        self.refusal_for(create.tenant).or(of_batch).or_else(|| queue_refusal(self.store, &schedule.task))
     }
 
     fn pressure(&self, tenant: Option<&str>) -> Pressure {
@@ -124,7 +124,8 @@ impl Capacity<'_> {
         let [completed, failed, dead] = self.store.ended().ledger.totals();
         let live = tasks.len() as u64 * TASK_BYTES + tasks.sizes.extras;
         let in_memory = tasks.resident();
-        let live_memory = in_memory.tasks * TASK_BYTES + in_memory.extras + self.store.payload_memory();
+        let (held_memory, due_bytes) = self.store.memory_of_paged_keys();
+        let live_memory = in_memory.tasks * TASK_BYTES + in_memory.extras + self.store.payload_memory() + held_memory;
         let located = |tasks: u64| tasks.min(self.store.ended().redrivable.len() as u64) * REDRIVABLE_BYTES;
         let sessions = self.store.session_usage();
         let held = self.features.held.usage();
@@ -148,6 +149,7 @@ impl Capacity<'_> {
             ],
             live_tasks: tasks.len() as u64,
             paged_tasks: tasks.paged.tasks,
+            due_bytes,
             staying_tasks: self.store.staying_tasks(),
             wants_paging: self.store.wants_paging(),
             has_old_rules: !self.store.has_adopted(),

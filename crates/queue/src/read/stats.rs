@@ -137,8 +137,9 @@ pub(super) fn ages(store: &TaskStore, queue: Option<&Queue>, bounds: &[Millis]) 
         }
     }
     let mut rest = queue.map_or(0, |queue| (queue.ready() - queue.listed()) as u64);
-    for key in queue.into_iter().flat_map(|queue| queue.held_tasks()).take(left) {
-        counts[place(age(store.tasks().find(key).expect("a held task is live")))] += 1;
+    let held = queue.into_iter().flat_map(|queue| queue.held_tasks()).take(left);
+    for slot in held.filter_map(|key| store.tasks().find(key)) {
+        counts[place(age(slot))] += 1;
         rest -= 1;
     }
     if rest > 0 {

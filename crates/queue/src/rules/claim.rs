@@ -55,8 +55,8 @@ pub(crate) fn claim(
     while count < claim.count {
         let Some(selection) = store.next_for(claim) else { break };
         if store.selected(&selection).has_expired(store.clocks().schedule) {
-            // The due phase has reached its limit before this task.
-            if !store.count_expiry() {
+            // The due phase has reached its limit before this task. Behind one with keys, any number can follow.
+            if (store.has_adopted() && store.selected(&selection).has_keys()) || !store.count_expiry() {
                 store.wake_claims(selection.queue);
                 break;
             }

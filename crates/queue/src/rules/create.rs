@@ -3,7 +3,7 @@
 use base::Millis;
 
 use crate::format::history::History;
-use crate::rules::limits::{check_limits, check_payload};
+use crate::rules::limits::{check_limits_for, check_payload};
 use crate::state::dirty::SaveState;
 use crate::state::extras::Extras;
 use crate::state::packed::Field;
@@ -113,7 +113,7 @@ pub(super) fn admit(
     if part.is_none_or(|part| !part.is_admitted) {
         check_payload(store, queue, create.payload)?;
     }
-    if part.is_none() { check_limits(store, queue) } else { Ok(()) }
+    if part.is_none() { check_limits_for(store, queue, create) } else { Ok(()) }
 }
 
 /// Returns the options of a new task. The time until it expires begins now.

@@ -1,6 +1,7 @@
 //! The limits of queues and the quotas of live tasks. Apply checks them, so they are exact. The leader does so too,
 //! to spare the log.
 
+use crate::format::create::{decode_creation, plain_creation};
 use crate::task::store::TaskStore;
 use crate::types::batches::RoomLimit;
 use crate::types::create::Create;
@@ -10,6 +11,15 @@ use crate::types::rejection::Rejection;
 /// queue after an attempt is never refused.
 pub(crate) fn check_limits(store: &TaskStore, queue: u32) -> Result<(), Rejection> {
     if is_full(store, queue) { Err(Rejection::QueueFull) } else { store.check_quota(queue) }
+}
+
+/// Refuses a new task that would exceed those limits, or that of its fairness key.
+pub(crate) fn check_limits_for(store: &TaskStore, queue: u32, create: &Create<'_>) -> Result<(), Rejection> {
+    check_limits(store, queue)?;
+    let Some(name) = create.options.as_ref().and_then(|options| options.fairness_key.as_ref()) else { return Ok(()) };
+    let most = store.queue_policy(queue).and_then(|own| own.limits.pending_per_key);
+    let pending = || store.tasks().queue(queue).keyed.as_ref().map_or(0, |keyed| keyed.pending(name));
+    if most.is_some_and(|most| pending() >= most) { Err(Rejection::KeyFull) } else { Ok(()) }
 }
 
 /// Returns the limit that refuses a new task of a queue.
@@ -39,12 +49,15 @@ pub(crate) fn check_payload(store: &TaskStore, queue: u32, payload: &[u8]) -> Re
     most.filter(|most| payload.len() as u64 > *most).map_or(Ok(()), |most| Err(Rejection::PayloadTooLarge { most }))
 }
 
-/// Returns why the policy of its queue or the quota of its tenant would refuse a creation now.
-pub(crate) fn queue_refusal(store: &TaskStore, create: &Create<'_>) -> Option<Rejection> {
+/// Returns why the policy of its queue or the quota of its tenant would refuse an encoded creation now.
+pub(crate) fn queue_refusal(store: &TaskStore, encoded: &[u8]) -> Option<Rejection> {
     if !store.tasks().has_policies() {
         return None;
     }
-    let queue = store.queue_id(create.tenant, create.command)?;
-    let checked = check_payload(store, queue, create.payload).and_then(|()| check_limits(store, queue));
+    let plain = plain_creation(encoded).ok()?;
+    let queue = store.queue_id(plain.tenant, plain.command)?;
+    let needs_options = store.queue_policy(queue).is_some_and(|own| own.limits.pending_per_key.is_some());
+    let create = &if needs_options { decode_creation(encoded).ok()? } else { plain };
+    let checked = check_payload(store, queue, create.payload).and_then(|()| check_limits_for(store, queue, create));
     checked.err().filter(|_| !store.is_repeat(queue, create) && !store.is_misplaced(queue, create))
 }

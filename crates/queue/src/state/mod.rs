@@ -5,6 +5,7 @@
 
 pub(crate) mod bindings;
 pub(crate) mod changes;
+pub(crate) mod counts;
 pub(crate) mod credit;
 pub(crate) mod deadlines;
 pub(crate) mod dirty;
@@ -13,6 +14,7 @@ pub(crate) mod extras;
 pub(crate) mod holders;
 pub(crate) mod ids;
 pub(crate) mod key_logs;
+pub(crate) mod key_set;
 pub(crate) mod lanes;
 pub(crate) mod ledger;
 pub(crate) mod limiter;

@@ -5,12 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::ScheduleTime;
 use base::map::IdMap;
 
+use crate::state::counts::Counts;
 use crate::state::task::Task;
 use crate::state::window::{Position, Sequence};
 
 /// Estimates of the memory of a live task without its texts, and of the location of an ended one, in bytes.
 pub(crate) const RESIDENT_BYTES: u64 = 256;
 pub(crate) const REDRIVABLE_BYTES: u64 = 90;
+
+/// The memory that a held task keeps when it is paged out: its key in its line, and among those of its queue.
+pub(crate) const HELD_BYTES: u64 = 17;
 
 /// Returns the memory of a live task, in bytes. Payloads have a limit of their own.
 pub(crate) fn weight(task: &Task) -> u64 {
@@ -29,12 +33,18 @@ pub(crate) enum Scope {
 pub(crate) struct Paging {
     /// The memory for tasks that could be paged out, in bytes.
     pub(crate) bytes_max: u64,
-    /// Includes all queues that have a window.
+    /// Includes all queues that have a window, or held tasks that are paged out.
     pub(crate) queues: BTreeSet<u32>,
     /// All tasks that expire up to this position are in memory. `None`: all that expire.
     pub(crate) expiry_frontier: Option<Position>,
     pub(crate) removed: Removed,
+    /// The number of held tasks that are paged out.
+    pub(crate) held: u64,
+    pub(crate) delayed_keyed: DelayedKeyed,
 
+    /// The held tasks that the waiting entry needs, and those that further entries probably will, with their queues.
+    pub(crate) needed: BTreeMap<u64, u32>,
+    pub(crate) ahead: BTreeMap<u64, u32>,
     /// The tasks that the waiting entry and the waiting queries name.
     pub(crate) named: BTreeMap<u64, Scope>,
     /// The keys that fetches have looked for, for as long as they are named.
@@ -58,6 +68,15 @@ pub(crate) struct Paging {
     /// Whether a save has ended since that sweep began, and how much was fetched since, in bytes.
     pub(crate) has_saved: bool,
     pub(crate) fetched_bytes: u64,
+}
+
+/// The delayed tasks with keys that are paged out. They need memory again when they become due.
+#[derive(Default)]
+pub(crate) struct DelayedKeyed {
+    pub(crate) by_key: Counts,
+    pub(crate) tasks: u64,
+    /// The number of those that would then stay at the front of their line.
+    pub(crate) staying: u64,
 }
 
 /// A pass over all tasks in memory, which evicts those that can leave.
@@ -108,6 +127,7 @@ impl Paging {
         self.is_fetching = false;
         self.wants_expiries = false;
         self.named.clear();
+        self.needed.clear();
         self.removed.saved.clear();
     }
 }

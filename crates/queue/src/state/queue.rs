@@ -197,6 +197,11 @@ impl Queue {
         }
     }
 
+    /// Returns whether it has a window, or held tasks that are paged out.
+    pub(crate) fn has_paged(&self) -> bool {
+        !self.windows.is_empty() || self.keyed.as_ref().is_some_and(|keyed| keyed.paged > 0)
+    }
+
     /// Returns the number of ready and delayed tasks.
     pub(crate) fn pending(&self) -> u64 {
         self.sizes.tasks - self.holders.leases
@@ -233,7 +238,7 @@ impl Queue {
     }
 
     /// Returns the number of ready tasks that are not in the list of their priority.
-    fn held(&self, priority: usize) -> u32 {
+    pub(crate) fn held(&self, priority: usize) -> u32 {
         self.keyed.as_ref().map_or(0, |keyed| keyed.held[priority])
     }
 

@@ -36,18 +36,18 @@ pub(crate) struct Sequence {
     pub(crate) order: Order,
 }
 
-/// Returns where a task waits. `None` if it is pinned to memory.
+/// Returns where a task waits. `None` if it is in no window: leased, or ready with keys.
 pub(crate) fn position_of(task: &Task) -> Option<(Sequence, Position)> {
     let (order, rank) = match task.stage {
-        Stage::Ready { place, .. } => (Order::Ready(task.priority), place),
+        Stage::Ready { place, .. } if !task.has_keys() => (Order::Ready(task.priority), place),
         Stage::Delayed(Due::Lease(time)) => (Order::Lease, time.0),
         Stage::Delayed(Due::Schedule(time)) => (Order::Schedule, time.0),
-        Stage::Held | Stage::Leased(_) => return None,
+        Stage::Ready { .. } | Stage::Held | Stage::Leased(_) => return None,
     };
-    (!task.has_keys()).then_some((Sequence { queue: task.queue, order }, (rank, task.key)))
+    Some((Sequence { queue: task.queue, order }, (rank, task.key)))
 }
 
-/// The state of a sequence whose tasks can be paged out. No number here includes pinned tasks.
+/// The state of a sequence whose tasks can be paged out. No number here includes ready tasks with keys.
 #[derive(Default)]
 pub(crate) struct Window {
     /// All tasks up to this position are in memory.

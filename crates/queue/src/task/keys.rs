@@ -16,6 +16,7 @@
 use std::collections::BTreeSet;
 
 use crate::state::lanes::{KeyedTasks, Rank, Turn, rank};
+use crate::state::packed::Field;
 use crate::state::task::{Slot, Stage, Task};
 use crate::task::store::TaskStore;
 
@@ -24,14 +25,45 @@ impl TaskStore {
         self.tasks.queues[queue as usize].keyed.get_or_insert_default()
     }
 
+    /// Returns how many leases each fairness key of a queue may have.
+    pub(super) fn limit_of_keys(&self, queue: u32) -> u64 {
+        self.queue_policy(queue).and_then(|policy| policy.limits.in_flight_per_key).unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn weight_of_key(&self, queue: u32, name: &str) -> usize {
+        let weight = self.queue_policy(queue).and_then(|policy| policy.fairness_weights.get(name));
+        weight.map_or(1, |weight| usize::from(*weight))
+    }
+
+    /// Counts a task that becomes live for its fairness key.
+    pub(super) fn count_for_key(&mut self, task: &Task) {
+        if let Some(name) = task.text(Field::FairnessKey) {
+            self.keyed(task.queue).live.add(&[name]);
+        }
+    }
+
+    /// Removes a task that is no longer live from its keys.
+    pub(super) fn end_for_keys(&mut self, task: &Task) {
+        if let Some(name) = task.text(Field::OrderingKey) {
+            self.pass_turn(task.queue, task.key, name);
+        }
+        if let Some(name) = task.text(Field::FairnessKey) {
+            self.keyed(task.queue).live.remove(&[name]);
+        }
+    }
+
+    /// Returns the task that has the turn of an ordering key.
+    pub(crate) fn turn_holder(&self, queue: u32, name: &str) -> Option<u64> {
+        Some(self.tasks.queue(queue).keyed.as_ref()?.turns.get(name)?.of)
+    }
+
     /// Adds a task with keys to the ready list, or holds it. The task has just become ready.
     pub(super) fn arrive(&mut self, slot: Slot) {
         let task = self.tasks.get(slot);
         let queue = task.queue;
         let key = task.key;
         if let Some(name) = task.ordering_key() {
-            let turn =
-                self.keyed(queue).turns.entry(name).or_insert_with(|| Turn { of: key, waiting: BTreeSet::new() });
+            let turn = self.keyed(queue).turns.entry(name).or_insert_with(|| Turn { of: key, ..Turn::default() });
             if turn.of != key {
                 turn.waiting.insert(key);
                 return self.hold(slot);
@@ -66,7 +98,7 @@ impl TaskStore {
 
     /// Adds a held task to its ready list.
     fn list_held(&mut self, key: u64) {
-        let slot = self.tasks.find(key).expect("what is held is live");
+        let slot = self.tasks.find(key).expect("the entry was prepared for the front of each line");
         self.save(slot);
         self.end_hold(slot);
         self.join_list(slot);
@@ -77,23 +109,20 @@ impl TaskStore {
         let (queue, key, priority) = (task.queue, task.key, usize::from(task.priority));
         let keyed = self.keyed(queue);
         keyed.held[priority] -= 1;
-        keyed.held_keys.remove(&key);
+        keyed.held_keys.remove(key);
     }
 
     /// Lists as many tasks of a lane as the weight of its key and its limits allow.
     fn balance(&mut self, queue: u32, name: &str) {
-        let policy = self.queue_policy(queue);
-        let limit = policy.and_then(|policy| policy.limits.in_flight_per_key).unwrap_or(u64::MAX);
-        let weight =
-            policy.and_then(|policy| policy.fairness_weights.get(name)).map_or(1, |weight| usize::from(*weight));
-        let starts = self.starts_of_key(queue, name);
+        let (limit, weight) = (self.limit_of_keys(queue), self.weight_of_key(queue, name));
+        let starts = self.starts_of_key_at(queue, name, self.clocks.lease);
         loop {
             let Some(lane) = self.keyed(queue).lanes.get_mut(name) else { return };
             if lane.leased < limit && starts > 0 {
                 // Others would only leave the list again when the lane reaches its limit.
                 let room = usize::try_from(limit - lane.leased).unwrap_or(usize::MAX);
                 let Some(next) = lane.next_to_list(weight.min(room)) else { break };
-                lane.held.remove(&next);
+                lane.held.remove(next);
                 lane.listed.insert(next);
                 self.list_held(next.1);
                 self.tasks.opened.push(queue);
@@ -119,7 +148,7 @@ impl TaskStore {
         keyed.next = keyed.next + next - std::mem::replace(&mut lane.next, next);
         // Without a rate, a lane below its limit has a listed task.
         let is_waiting = lane.listed.is_empty() && lane.leased < limit;
-        let waiting = lane.held.first().filter(|_| is_waiting).map(|(_, key)| *key);
+        let waiting = lane.held.first().filter(|_| is_waiting).map(|(_, key)| key);
         if lane.is_empty() {
             keyed.lanes.remove(name);
         }
@@ -139,9 +168,9 @@ impl TaskStore {
     pub(super) fn restore_lanes(&mut self, queue: u32) {
         let Some(keyed) = &self.tasks.queues[queue as usize].keyed else { return };
         let names: Vec<Box<str>> = keyed.lanes.keys().cloned().collect();
-        let limit = self.queue_policy(queue).and_then(|policy| policy.limits.in_flight_per_key).unwrap_or(u64::MAX);
+        let limit = self.limit_of_keys(queue);
         for name in &names {
-            self.follow_lane(queue, name, limit, self.starts_of_key(queue, name));
+            self.follow_lane(queue, name, limit, self.starts_of_key_at(queue, name, self.clocks.lease));
         }
     }
 
@@ -157,7 +186,7 @@ impl TaskStore {
     pub(super) fn balance_keys(&mut self, queue: u32, names: BTreeSet<Box<str>>) {
         let Some(keyed) = &self.tasks.queues[queue as usize].keyed else { return };
         // The order in which they list their next tasks.
-        let first = |name: Box<str>| Some((keyed.lanes.get(&name)?.held.first().copied(), name));
+        let first = |name: Box<str>| Some((keyed.lanes.get(&name)?.held.first(), name));
         let mut lanes: Vec<(Option<Rank>, Box<str>)> = names.into_iter().filter_map(first).collect();
         lanes.sort_unstable();
         lanes.iter().for_each(|(_, name)| self.balance(queue, name));
@@ -187,7 +216,7 @@ impl TaskStore {
             self.end_hold(slot);
             if let Some(name) = ordering
                 && let Some(turn) = self.keyed(queue).turns.get_mut(&name)
-                && turn.waiting.remove(&key)
+                && turn.waiting.remove(key)
             {
                 return;
             }
@@ -197,7 +226,7 @@ impl TaskStore {
         if is_leased {
             lane.leased -= 1;
         } else if is_held {
-            lane.held.remove(&rank);
+            lane.held.remove(rank);
         } else {
             lane.listed.remove(&rank);
         }
@@ -231,18 +260,18 @@ impl TaskStore {
         let turns = &mut self.keyed(queue).turns;
         let Some(turn) = turns.get_mut(name) else { return };
         if turn.of != key {
-            turn.waiting.remove(&key);
+            turn.waiting.remove(key);
             return;
         }
-        let Some(next) = turn.waiting.first().copied() else {
+        let Some(next) = turn.waiting.first() else {
             turns.remove(name);
             return;
         };
-        let slot = self.tasks.find(next).expect("what waits for a turn is live");
+        let slot = self.tasks.find(next).expect("the entry was prepared for the front of each line");
         // The previous state of its row does not have the turn.
         self.save(slot);
         let turn = self.keyed(queue).turns.get_mut(name).expect("it was found");
-        turn.waiting.remove(&next);
+        turn.waiting.remove(next);
         turn.of = next;
         if matches!(self.tasks.get(slot).stage, Stage::Held) {
             self.end_hold(slot);
@@ -254,12 +283,12 @@ impl TaskStore {
     /// Returns whether a task has the turn of its ordering key, or is delayed and will get it back.
     pub(super) fn has_turn(&self, task: &Task) -> bool {
         let keyed = self.tasks.queues[task.queue as usize].keyed.as_ref();
-        let turn = task.ordering_key().and_then(|name| keyed?.turns.get(&name));
+        let turn = task.text(Field::OrderingKey).and_then(|name| keyed?.turns.get(name));
         let is_delayed = matches!(task.stage, Stage::Delayed(_));
-        turn.is_some_and(|turn| turn.of == task.key || (is_delayed && turn.waiting.contains(&task.key)))
+        turn.is_some_and(|turn| turn.of == task.key || (is_delayed && turn.waiting.contains(task.key)))
     }
 
-    /// Adds a restored task to the indexes of its keys. Tasks are restored oldest first.
+    /// Adds a restored task to the indexes of its keys. Those with a turn are restored oldest first.
     pub(super) fn restore_keys(&mut self, slot: Slot, has_turn: bool) {
         let task = self.tasks.get(slot);
         let queue = task.queue;

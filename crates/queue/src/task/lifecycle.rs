@@ -61,6 +61,7 @@ impl TaskStore {
     pub(crate) fn enter(&mut self, task: Task, due: Option<Due>) -> Slot {
         self.save_queue(task.queue);
         self.cache.enter(&task.payload);
+        self.count_for_key(&task);
         let slot = self.tasks.slab.insert(task);
         self.tasks.add_usage(slot);
         self.wait(slot, due);
@@ -349,13 +350,9 @@ impl TaskStore {
         self.tasks.remove_usage(slot);
         let task = self.tasks.slab.remove(slot);
         self.release_key(&task);
-        if let Some(name) = task.ordering_key() {
-            self.pass_turn(task.queue, task.key, &name);
-        }
+        self.end_for_keys(&task);
         self.cache.leave(&task.payload);
-        if !task.has_keys() {
-            self.saves.live_bytes = self.saves.live_bytes.saturating_sub(weight(&task));
-        }
+        self.saves.live_bytes = self.saves.live_bytes.saturating_sub(weight(&task));
         if task.saving.row || task.saving.payload {
             self.paging.removed.insert(task.key);
             self.tasks.changed.removed.push((task.key, task.saving));

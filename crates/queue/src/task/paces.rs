@@ -19,12 +19,12 @@ impl TaskStore {
         self.queue_policy(queue)?.limits.rate_per_key
     }
 
-    /// Returns how many tasks of a fairness key the rate allows to start now.
-    pub(super) fn starts_of_key(&self, queue: u32, name: &str) -> u64 {
+    /// Returns how many tasks of a fairness key the rate allows to start at the time `now`.
+    pub(super) fn starts_of_key_at(&self, queue: u32, name: &str, now: LeaseTime) -> u64 {
         let Some(rate) = self.rate_per_key(queue) else { return u64::MAX };
         let keyed = self.tasks.queues[queue as usize].keyed.as_ref();
         let pace = keyed.and_then(|keyed| keyed.paces.get(name));
-        pace.map_or(rate.burst.into(), |pace| pace.credit.starts(rate, self.clocks.lease))
+        pace.map_or(rate.burst.into(), |pace| pace.credit.starts(rate, now))
     }
 
     /// Counts the start of a task with this fairness key, which the rate has allowed.

@@ -23,6 +23,7 @@ use crate::state::pause::Pause;
 use crate::state::queue::{QUEUES_MAX, QueueName};
 use crate::state::slice::Slice;
 use crate::state::task::{Slot, Stage};
+use crate::state::window::position_of;
 use crate::task::live_row::LiveRow;
 use crate::task::paging::start::Admit;
 use crate::task::store::TaskStore;
@@ -221,21 +222,28 @@ fn restore_queues(store: &mut TaskStore, rows: &mut dyn RowSource) -> Result<Sum
 #[derive(Default)]
 struct Unsorted {
     ready: Vec<Slot>,
-    /// Each with whether it has the turn of its ordering key.
-    keyed: Vec<(Slot, bool)>,
+    /// Those that have the turn of their ordering key.
+    with_turn: Vec<Slot>,
 }
 
 impl Unsorted {
-    /// Restores a live task, unless it is restored already. Returns whether it did.
+    /// Restores a live task, unless it is restored already. Returns whether it did, and the task is in a sequence.
     fn restore(&mut self, store: &mut TaskStore, key: u64, row: Row<'_>, admit: Admit) -> Result<bool, Malformed> {
         if store.tasks.find(key).is_some() {
             return Ok(false);
         }
         let LiveRow { tenant, command, mut task, has_turn } = LiveRow::read(key, row)?;
-        if admit == Admit::WithKeys && !task.has_keys() {
+        if !admit.takes(&task) {
             return Ok(false);
         }
         task.queue = store.queue_id(tenant, command).ok_or(Malformed)?;
+        store.count_for_key(&task);
+        let may_stay_on_disk = admit != Admit::Any && store.has_adopted && !has_turn;
+        if may_stay_on_disk && matches!(task.stage, Stage::Delayed(_)) {
+            // The sums of its queue include it.
+            store.count_paged_keys(&task, true);
+            return Ok(false);
+        }
         let slot = store.tasks.slab.insert(task);
         let task = store.tasks.slab.get(slot);
         let queue = &mut store.tasks.queues[task.queue as usize];
@@ -251,12 +259,21 @@ impl Unsorted {
                 queue.holders.add(lease, task.updated_at);
             }
         }
-        self.keyed.extend(task.has_keys().then_some((slot, has_turn)));
+        let (has_keys, is_in_sequence) = (task.has_keys(), position_of(task).is_some());
         if task.lease().is_none() {
             store.watch_expiry(slot);
         }
         store.tasks.add_usage(slot);
-        Ok(true)
+        if has_turn {
+            self.with_turn.push(slot);
+        } else if has_keys {
+            store.restore_keys(slot, false);
+        }
+        // Further tasks can only move it away from the front of its line.
+        if may_stay_on_disk && !store.is_pinned_by_keys(store.tasks.get(slot)) {
+            store.evict(slot);
+        }
+        Ok(is_in_sequence)
     }
 }
 
@@ -274,12 +291,15 @@ fn restore_live(
         backlogs.clear();
         rows.for_each(LIVE, &mut |slice, key, row| {
             // Without slices, the row keys of tasks are unique.
-            (slice == 0 && unsorted.restore(store, key as u64, row, Admit::Any)?).then_some(()).ok_or(Malformed)
+            if slice != 0 || store.tasks.find(key as u64).is_some() {
+                return Err(Malformed);
+            }
+            unsorted.restore(store, key as u64, row, Admit::Any).map(drop)
         })?;
     }
-    let Unsorted { mut ready, mut keyed } = unsorted;
-    keyed.sort_unstable_by_key(|(slot, _)| store.tasks.get(*slot).key);
-    keyed.into_iter().for_each(|(slot, has_turn)| store.restore_keys(slot, has_turn));
+    let Unsorted { mut ready, mut with_turn } = unsorted;
+    with_turn.sort_unstable_by_key(|slot| store.tasks.get(*slot).key);
+    with_turn.into_iter().for_each(|slot| store.restore_keys(slot, true));
     let queues: Vec<u32> = store.tasks.queues.numbered_from(0).map(|(number, _)| number).collect();
     // Who finds the tasks of a queue depends on its leases.
     for &queue in &queues {

@@ -86,7 +86,7 @@ impl TaskStore {
         if task.saving.row || task.has(Field::IdempotencyKey) {
             self.saves.count_update();
         }
-        self.saves.live_bytes += if task.has_keys() { 0 } else { weight(task) };
+        self.saves.live_bytes += weight(task);
         self.tasks.changed.tasks.push(task.key);
     }
 

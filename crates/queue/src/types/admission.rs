@@ -175,7 +175,9 @@ pub struct ShardUsage {
     pub live_tasks: u64,
     /// The number of those that this replica has only in its checkpoint.
     pub paged_tasks: u64,
-    /// An estimate of those that stay in its memory. The others are on the disk, or on their way there.
+    /// The memory that those with keys will take when they become due, in bytes.
+    pub due_bytes: u64,
+    /// An estimate of the live tasks that stay in its memory. The others are on the disk, or on their way there.
     pub staying_tasks: u64,
     /// Whether it is time for [`crate::Op::AllowPaging`].
     pub wants_paging: bool,
@@ -202,7 +204,7 @@ impl ShardUsage {
     pub fn reserve(&self) -> Footprint {
         let (tasks, to_start) = (self.live_tasks + self.waiting_tasks, self.waiting_tasks * 2 * TASK_BYTES);
         Footprint {
-            memory: (tasks - self.paged_tasks - self.retried_tasks) * RESERVED_MEMORY_BYTES + to_start,
+            memory: (tasks - self.paged_tasks - self.retried_tasks) * RESERVED_MEMORY_BYTES + self.due_bytes + to_start,
             disk: tasks * RESERVED_DISK_BYTES + to_start + self.unstarted_bytes * START_COPIES,
         }
     }

@@ -121,6 +121,9 @@ pub struct QueueLimits {
     /// How fast tasks may start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
+    /// Delayed and ready tasks with the same fairness key. Further ones are refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pending_per_key: Option<u64>,
     /// Leases of tasks with the same fairness key at one time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight_per_key: Option<u64>,

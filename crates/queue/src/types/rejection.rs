@@ -47,6 +47,8 @@ pub enum Rejection {
     TooManyOperations,
     /// The queue has reached its policy's limit of delayed and ready tasks.
     QueueFull,
+    /// The fairness key of the task has reached the policy's limit of delayed and ready tasks.
+    KeyFull,
     /// The payload is larger than the queue's policy allows.
     PayloadTooLarge {
         /// Maximum size in bytes.

@@ -192,6 +192,7 @@ fn queue_policy() -> QueuePolicy {
             in_flight: Some(14),
             consumers: Some(15),
             rate: Some(Rate::per_minute(16, 17)),
+            pending_per_key: None,
             in_flight_per_key: Some(18),
             rate_per_key: Some(Rate::per_minute(20, 21)),
         },
@@ -692,6 +693,7 @@ fn outcomes() -> Vec<Outcome> {
         .chain([Addition::Done { id: [7; 16], has_discarded: true }, Addition::Dormant([7; 16])].map(Outcome::Added))
         .chain([Rejection::WrongShard, Rejection::IsSpread, Rejection::TooManySpread].map(Outcome::Rejected))
         .chain([Outcome::Stored(Stored { is_new: true, sum: -300 }), Outcome::Rejected(Rejection::KeyCollision)])
+        .chain([Outcome::Rejected(Rejection::KeyFull)])
         .collect()
 }
 

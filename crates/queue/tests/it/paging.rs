@@ -4,6 +4,7 @@
 //! fall between the entries at random. `CODEQ_PAGING_CASES` sets the number of seeds, and `CODEQ_MODEL_SEED` the first.
 
 mod examples;
+mod keys;
 pub(crate) mod member;
 mod workload;
 
@@ -27,7 +28,7 @@ const ENTRIES: u64 = 300;
 #[expect(clippy::disallowed_methods, reason = "variables select the seeds")]
 fn paging_changes_no_outcome_answer_or_row() {
     let number = |name: &str, usual: u64| std::env::var(name).map_or(usual, |text| text.parse().expect("a number"));
-    let (first, cases) = (number("CODEQ_MODEL_SEED", 1), number("CODEQ_PAGING_CASES", 12));
+    let (first, cases) = (number("CODEQ_MODEL_SEED", 1), number("CODEQ_PAGING_CASES", 24));
     let mut seen = Coverage::default();
     for seed in (0..cases).map(|case| first.wrapping_add(case)) {
         let mut pair = Pair::new(seed, &mut seen);
@@ -35,7 +36,7 @@ fn paging_changes_no_outcome_answer_or_row() {
         assert!(has_passed, "at {:?}; replay with CODEQ_MODEL_SEED={seed} CODEQ_PAGING_CASES=1", pair.plain.entry());
     }
     let counts = [seen.waiting_entries, seen.waiting_queries, seen.entries_during_fetches, seen.partial_starts];
-    assert!(counts.iter().all(|count| *count >= cases), "too little paging: {seen:?}");
+    assert!(counts.iter().chain([&seen.reserves_for_keys]).all(|count| *count >= cases), "too little paging: {seen:?}");
 }
 
 /// How often the cases have depended on paging.
@@ -45,6 +46,7 @@ struct Coverage {
     waiting_queries: u64,
     entries_during_fetches: u64,
     partial_starts: u64,
+    reserves_for_keys: u64,
 }
 
 /// A save of both replicas. The plain one has collected all its rows at the freeze.
@@ -85,7 +87,7 @@ impl<'a> Pair<'a> {
         self.restart();
         self.apply(&workload::opening());
         let first_paged = self.rng.below(ENTRIES / 4);
-        let first_adopted = self.rng.below(ENTRIES);
+        let first_adopted = self.rng.below(ENTRIES) / (1 + self.rng.below(8));
         for entry in 0..ENTRIES {
             let longest = if self.rng.one_in(40) { 10_000 } else { 300 };
             self.plain.advance(Millis(self.rng.below(longest)));
@@ -281,6 +283,7 @@ impl<'a> Pair<'a> {
             }
             (Answer::Usage(plain), Answer::Usage(paged)) => {
                 assert_eq!((plain.live_tasks, plain.paged_tasks), (paged.live_tasks, 0));
+                self.seen.reserves_for_keys += u64::from(paged.due_bytes > 0);
                 for ((occupant, plain), (_, paged)) in plain.occupants.iter().zip(&paged.occupants) {
                     assert_eq!(plain.disk, paged.disk, "{occupant:?}");
                 }

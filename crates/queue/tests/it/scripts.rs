@@ -125,6 +125,7 @@ impl Script {
             Rejection::PayloadTooLarge { most } => format!("the payload has more than {most} bytes"),
             Rejection::VersionMismatch { current } => format!("the policy has version {current}"),
             Rejection::NoCallback => "no such callback".into(),
+            Rejection::KeyFull => "the fairness key is full".into(),
             Rejection::KeyCollision => "the key collides".into(),
             Rejection::NoSubscription => "no such subscription".into(),
             Rejection::TooManySubscriptions => "too many subscriptions".into(),

@@ -84,6 +84,7 @@ pub(super) fn read_policy(topic: &TopicPolicy, name: &str, payload_most: usize) 
         // codeQ's clients send 0 for no limit.
         consumers: count("maxConsumers", topic.max_consumers, CONSUMERS_MAX)?,
         rate: read_rate(rate)?,
+        pending_per_key: limit("limits.maxPendingPerKey", limits.max_pending_per_key, LIMIT_MAX)?,
         in_flight_per_key: limit("limits.maxInFlightPerKey", limits.max_in_flight_per_key, LIMIT_MAX)?,
         rate_per_key: read_rate(rate_per_key)?,
     };
@@ -164,6 +165,7 @@ pub(super) fn policy_to_api(policy: &QueuePolicy) -> WholePolicy {
             claim_interval_seconds,
             claim_burst,
             max_payload_bytes: limit(limits.payload_bytes),
+            max_pending_per_key: limit(limits.pending_per_key),
             max_in_flight_per_key: limit(limits.in_flight_per_key),
             claims_per_minute_per_key,
             claim_interval_seconds_per_key,
@@ -206,7 +208,8 @@ mod tests {
             "lease": {"defaultSeconds": 30, "minSeconds": 0.1, "maxSeconds": 60},
             "maxRunSeconds": 90, "idempotencyWindowSeconds": 60,
             "limits": {"maxPending": 4, "maxInFlight": 5, "claimsPerMinute": 6, "claimBurst": 7,
-                "maxPayloadBytes": 65536, "maxInFlightPerKey": 8, "claimsPerMinutePerKey": 9, "claimBurstPerKey": 10},
+                "maxPayloadBytes": 65536, "maxInFlightPerKey": 8, "claimsPerMinutePerKey": 9, "claimBurstPerKey": 10,
+                "maxPendingPerKey": 11},
             "fairnessWeights": {"a": 3},
         });
         for policy in [whole.clone(), json!({"priorityTiers": [0, 5], "maxAttempts": 3, "deadLetterTopicRef": "dead"})]
@@ -248,6 +251,7 @@ mod tests {
             ("limits.maxPending", json!(-1)),
             ("limits.maxInFlight", json!(0)),
             ("limits.maxInFlightPerKey", json!(0)),
+            ("limits.maxPendingPerKey", json!(0)),
             ("limits.claimsPerMinute", json!(0)),
             ("fairnessWeights", json!({"a": 0})),
             ("fairnessWeights", json!({"a": 101})),

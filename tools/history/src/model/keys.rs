@@ -13,6 +13,16 @@ impl<'a> Model<'a> {
         name.clone().map(|name| ((item.tenant, item.command), kind, name))
     }
 
+    pub(super) fn has_keys(&self, task: u64) -> bool {
+        [Kind::Ordering, Kind::Fairness].into_iter().any(|kind| self.key_of(task, kind).is_some())
+    }
+
+    /// Returns the number of delayed and ready tasks with a fairness key.
+    pub(super) fn pending_of_key(&self, queue: Queue<'a>, name: &str) -> u64 {
+        let all = self.keyed.get(&(queue, Kind::Fairness, name.into())).into_iter().flatten();
+        all.filter(|task| !matches!(self.tasks[task].stage, Stage::Leased { .. })).count() as u64
+    }
+
     /// Adds a live task to its keys, or removes it.
     pub(super) fn join_keys(&mut self, task: u64, is_live: bool) {
         for key in [Kind::Ordering, Kind::Fairness].map(|kind| self.key_of(task, kind)).into_iter().flatten() {

@@ -114,12 +114,24 @@ impl<'a> Model<'a> {
         if most.is_some_and(|most| waiting >= most) { Err(Rejection::QueueFull) } else { self.check_quota(queue.0) }
     }
 
-    /// Whether a creation would be refused because its queue is full.
-    pub fn is_full(&self, create: &Create<'a>) -> bool {
+    /// Also refuses a creation whose fairness key is full.
+    pub(super) fn check_room_for(&self, create: &Create<'a>) -> Result<(), Rejection> {
+        let queue = (create.tenant, create.command);
+        self.check_room(queue)?;
+        let name = create.options.as_ref().and_then(|options| options.fairness_key.as_deref());
+        match name.zip(self.rules(queue).and_then(|rules| rules.limits.pending_per_key)) {
+            Some((name, most)) if self.pending_of_key(queue, name) >= most => Err(Rejection::KeyFull),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the rejection of a creation whose queue or fairness key is full.
+    pub fn full_for(&self, create: &Create<'a>) -> Option<Rejection> {
         let queue = (create.tenant, create.command);
         let is_repeat = idempotency_key(create).is_some_and(|key| self.bound.contains_key(&(queue, key)))
             || self.answer_of_session(create).is_some();
-        !is_repeat && self.check_room(queue) == Err(Rejection::QueueFull)
+        let is_full = |rejection: &Rejection| matches!(rejection, Rejection::QueueFull | Rejection::KeyFull);
+        self.check_room_for(create).err().filter(|rejection| !is_repeat && is_full(rejection))
     }
 
     /// Returns the number of leases of a queue, and their holders: workers with their instances.

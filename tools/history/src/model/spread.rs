@@ -14,6 +14,7 @@ use super::state::{Model, Queue};
 fn needs_one_shard(rules: &QueuePolicy) -> bool {
     let limits = rules.limits;
     let count = limits.pending.or(limits.in_flight).or(limits.consumers).or(limits.in_flight_per_key);
+    let count = count.or(limits.pending_per_key);
     rules.spread == Some(0) || count.is_some() || limits.rate.or(limits.rate_per_key).is_some()
 }
 

@@ -101,6 +101,8 @@ fn limits(rng: &mut SplitMix) -> QueuePolicy {
         rate_per_key: rng.one_in(3).then(|| rate(rng)),
         ..QueueLimits::default()
     };
+    let pending_per_key = limits.pending.filter(|most| most.is_multiple_of(2)).map(|most| 1 + most / 8);
+    let limits = QueueLimits { pending_per_key, ..limits };
     let fairness_weights = rng.one_in(3).then(|| ("a".into(), 2)).into_iter().collect();
     QueuePolicy {
         max_attempts: rng.one_in(4).then_some(3),

@@ -3,6 +3,7 @@
 
 use crate::state::dirty::DirtyMark;
 use crate::state::paging::{REDRIVABLE_BYTES, RESIDENT_BYTES, Sweep, weight};
+use crate::state::queue::Queue;
 use crate::state::task::{Slot, Stage, Task};
 use crate::state::window::{Order, Position, Sequence, position_of};
 use crate::task::store::TaskStore;
@@ -107,7 +108,9 @@ impl TaskStore {
                 self.close_window(sequence);
             }
         }
-        self.paging.queues.retain(|queue| self.tasks.queues.get(*queue).is_some_and(|queue| !queue.windows.is_empty()));
+        // A waiting entry must go on finding the lines that it has had fetched.
+        let is_long = |queue: &Queue| queue.has_paged() || !self.paging.needed.is_empty();
+        self.paging.queues.retain(|queue| self.tasks.queues.get(*queue).is_some_and(is_long));
     }
 
     /// Examines the next live task. Returns false if there is none.
@@ -117,15 +120,19 @@ impl TaskStore {
             return false;
         };
         sweep.slot = slot.0 + 1;
-        match position_of(self.tasks.get(slot)) {
-            Some((sequence, position)) if self.is_behind_head(sequence, position, sweep) => {
-                if self.can_leave(self.tasks.get(slot)) {
-                    self.evict(slot, sequence, position);
-                }
-            }
+        let task = self.tasks.get(slot);
+        let stays = match position_of(task) {
+            _ if self.is_pinned_by_keys(task) => true,
+            None => !matches!(task.stage, Stage::Held),
+            Some((sequence, position)) if self.is_behind_head(sequence, position, sweep) => false,
             // A later sweep must shorten a head that is long only for the next entry.
-            Some((sequence, _)) if self.paging.awaited.contains(&sequence) => {}
-            _ => sweep.kept_bytes += weight(self.tasks.get(slot)),
+            Some((sequence, _)) if self.paging.awaited.contains(&sequence) => return true,
+            Some(_) => true,
+        };
+        if stays {
+            sweep.kept_bytes += weight(self.tasks.get(slot));
+        } else if self.can_leave(self.tasks.get(slot)) {
+            self.evict(slot);
         }
         true
     }
@@ -167,16 +174,14 @@ impl TaskStore {
     fn can_leave(&self, task: &Task) -> bool {
         let is_being_saved = self.saves.frozen.is_some() && task.saving.save == self.saves.number;
         let now = self.paging.horizon.unwrap_or_default().max(self.clocks.schedule);
-        let is_needed = self.paging.named.contains_key(&task.key) || task.has_expired(now);
+        let is_named = self.paging.named.contains_key(&task.key) || self.paging.needed.contains_key(&task.key);
+        let is_needed = is_named || task.has_expired(now);
         task.saving.mark == DirtyMark::Clean && !is_being_saved && !is_needed
     }
 
-    fn evict(&mut self, slot: Slot, sequence: Sequence, position: Position) {
-        if let Stage::Delayed(due) = self.tasks.get(slot).stage {
-            let delayed = &mut self.tasks.queues[sequence.queue as usize].delayed;
-            self.tasks.due.end_delay(delayed, sequence.queue, due, position.1);
-        } else if self.window_mut(sequence).strays.remove(&position).is_none() {
-            self.unlink(slot);
+    pub(in crate::task) fn evict(&mut self, slot: Slot) {
+        if let Some((sequence, position)) = position_of(self.tasks.get(slot)) {
+            self.leave_sequence(slot, sequence, position);
         }
         let task = self.tasks.slab.remove(slot);
         if let Some(time) = task.expires_at() {
@@ -185,8 +190,19 @@ impl TaskStore {
         }
         self.cache.leave(&task.payload);
         self.tasks.paged.change(task.sizes(), u64::saturating_add);
+        self.count_paged_keys(&task, true);
+    }
+
+    fn leave_sequence(&mut self, slot: Slot, sequence: Sequence, position: Position) {
+        let updated_at = self.tasks.get(slot).updated_at;
+        if let Stage::Delayed(due) = self.tasks.get(slot).stage {
+            let delayed = &mut self.tasks.queues[sequence.queue as usize].delayed;
+            self.tasks.due.end_delay(delayed, sequence.queue, due, position.1);
+        } else if self.window_mut(sequence).strays.remove(&position).is_none() {
+            self.unlink(slot);
+        }
         let window = self.window_mut(sequence);
         window.paged += 1;
-        window.newest = window.newest.max(task.updated_at);
+        window.newest = window.newest.max(updated_at);
     }
 }

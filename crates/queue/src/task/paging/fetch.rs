@@ -25,6 +25,8 @@ pub(super) const BYTES_MAX: usize = 4 << 20;
 /// What a fetch reads.
 pub(crate) struct Request {
     pub(super) tasks: Vec<(TaskId, Scope)>,
+    /// Held tasks that are paged out.
+    pub(super) held: Vec<u64>,
     /// The slices with tasks that can be redriven, the newest first.
     pub(super) slices: Vec<RecordPlace>,
     pub(super) walks: Vec<Walk>,
@@ -73,6 +75,11 @@ impl Request {
             }
         }
         let named = found.live.len();
+        for key in self.held {
+            if found.has_room() {
+                found.damage = found.read_held(rows, key).err().or(found.damage.take());
+            }
+        }
         for walk in self.walks {
             if found.has_room() {
                 found.walk(rows, walk);
@@ -103,6 +110,11 @@ impl Found {
             }
         }
         Ok(())
+    }
+
+    fn read_held(&mut self, rows: &mut dyn RowLookup, key: u64) -> Result<(), Unreadable> {
+        let row = rows.get(LIVE, 0, key as i64)?.ok_or_else(|| Unreadable(format!("table live lacks row {key}")))?;
+        self.add_live(key, row).map_err(|Malformed| invalid_row(LIVE, key))
     }
 
     fn walk(&mut self, rows: &mut dyn RowLookup, mut walk: Walk) {
@@ -137,7 +149,7 @@ impl Found {
 
 /// Gives ready tasks their payloads, as far as they fit into `room`. A claim reads each other one, and reports damage.
 fn add_payloads<'a>(rows: &mut dyn RowLookup, tasks: impl Iterator<Item = &'a mut Task>, mut room: usize) {
-    for task in tasks.filter(|task| matches!(task.stage, Stage::Ready { .. })) {
+    for task in tasks.filter(|task| matches!(task.stage, Stage::Ready { .. } | Stage::Held)) {
         if task.payload.len() <= room
             && let Ok(Some(row)) = rows.get(PAYLOADS, 0, task.key as i64)
             && let Ok(Some(payload)) = row.reader().maybe_bytes()

@@ -15,7 +15,8 @@ impl TaskStore {
     /// See [`base::machine::StateMachine::wants_to_page`].
     pub(crate) fn wants_to_page(&self) -> bool {
         let paging = &self.paging;
-        let has_needs = !paging.named.is_empty() || !paging.short.is_empty() || paging.wants_expiries;
+        let has_keys = !(paging.named.is_empty() && paging.needed.is_empty() && paging.ahead.is_empty());
+        let has_needs = has_keys || !paging.short.is_empty() || paging.wants_expiries;
         !paging.is_fetching && (has_needs || self.wants_to_evict())
     }
 
@@ -30,8 +31,8 @@ impl TaskStore {
 
         let unknown = self.paging.named.iter().filter(|(key, scope)| !self.knows(**key, **scope));
         let tasks: Vec<_> = unknown.map(|(key, scope)| (self.id(*key), *scope)).take(ROWS_MAX).collect();
-        let walks = self.next_walks();
-        if tasks.is_empty() && walks.is_empty() {
+        let (held, walks) = (self.next_held(), self.next_walks());
+        if tasks.is_empty() && held.is_empty() && walks.is_empty() {
             self.paging.on_fetched();
             return None;
         }
@@ -39,10 +40,23 @@ impl TaskStore {
         let slices = self.ended.slices.iter().rev().filter(|slice| slice.table != COMPLETED);
         Some(Request {
             tasks,
+            held,
             slices: slices.map(|slice| RecordPlace { table: slice.table, slice: slice.number }).collect(),
             walks,
             payload_bytes: self.cache.bytes_max.saturating_sub(self.cache.bytes).min(BYTES_MAX as u64) as usize,
         })
+    }
+
+    /// Returns the held tasks to fetch: those that the waiting entry lacks, and then others.
+    fn next_held(&mut self) -> Vec<u64> {
+        let is_paged = |(key, queue): &(u64, u32)| {
+            let keyed = self.tasks.queues.get(*queue).and_then(|queue| queue.keyed.as_ref());
+            self.tasks.find(*key).is_none() && keyed.is_some_and(|keyed| keyed.held_keys.contains(*key))
+        };
+        let needed = self.paging.needed.iter().map(|(key, queue)| (*key, *queue));
+        let ahead = std::iter::from_fn(|| self.paging.ahead.pop_first());
+        let ahead = ahead.filter(|(key, _)| !self.paging.needed.contains_key(key));
+        needed.chain(ahead).filter(is_paged).map(|(key, _)| key).take(ROWS_MAX).collect()
     }
 
     /// Returns a walk for each head that is still short, the shortest first, and one for expired tasks.
@@ -93,15 +107,26 @@ impl TaskStore {
     /// Adds a live task to memory. Returns `None` if no such task can be paged out.
     fn load_live(&mut self, name: &QueueName, mut task: Task) -> Option<()> {
         task.queue = self.queue_id(&name.tenant, &name.command)?;
-        let (sequence, position) = position_of(&task)?;
-        self.window(sequence).filter(|window| window.paged > 0 && window.frontier < position)?;
+        let waits_at = position_of(&task);
+        let is_paged = match waits_at {
+            Some((sequence, position)) => {
+                self.window(sequence).is_some_and(|own| own.paged > 0 && own.frontier < position)
+            }
+            None => {
+                matches!(task.stage, Stage::Held)
+                    && self.tasks.queue(task.queue).keyed.as_ref()?.held_keys.contains(task.key)
+            }
+        };
+        is_paged.then_some(())?;
         // No save that is in progress has written its row.
         task.saving.save = self.saves.number.wrapping_sub(1);
         self.cache.enter(&task.payload);
         self.paging.fetched_bytes += weight(&task);
         self.tasks.paged.change(task.sizes(), u64::saturating_sub);
+        self.count_paged_keys(&task, false);
         let slot = self.tasks.slab.insert(task);
         self.watch_expiry(slot);
+        let Some((sequence, position)) = waits_at else { return Some(()) };
         if let Stage::Delayed(due) = self.tasks.get(slot).stage {
             let delayed = &mut self.tasks.queues[sequence.queue as usize].delayed;
             self.tasks.due.delay(delayed, sequence.queue, due, position.1);

@@ -2,13 +2,15 @@
 //! and no outcome and no row depends on that. Source: docs/adr/0018-paging.md.
 //!
 //! A queue has twelve *sequences*: ten ready lists, and the delayed tasks of two clocks. A long one has a *window*.
-//! Its *head*, up to the *frontier*, is in memory. Behind it, a task whose row is current can be *paged out*. Leased
-//! tasks and tasks with keys are *pinned*: they stay wherever they are.
+//! Its *head*, up to the *frontier*, is in memory. Behind it, a task whose row is current can be *paged out*.
 //!
 //! ```text
 //!    head       frontier    paged out, or fetched by key           not saved yet
 //!   ■ ■ ■ ■ ■ ■    |    · · · · · · · ■ · · · · · · · · · · · ·    ■ ■ ■ ■
 //! ```
+//!
+//! A held task is in no sequence. It leaves its key in its *line*, and only the front of a line stays (`lines`). Leased
+//! tasks, listed tasks with keys and those that have a turn are *pinned*: they stay wherever they are.
 //!
 //! Invariants:
 //!
@@ -21,6 +23,8 @@
 
 pub(crate) mod evict;
 pub(crate) mod fetch;
+mod keyed;
+mod lines;
 pub(crate) mod load;
 pub(crate) mod prepare;
 pub(crate) mod start;

@@ -1,17 +1,20 @@
 //! Decides whether memory has all that an entry or a query can touch, and asks for the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use base::Stamps;
 
 use crate::state::paging::Scope;
+use crate::state::queue::Queue;
 use crate::state::window::{Order, Sequence, position_of};
 use crate::task::paging::turns::Rounds;
 use crate::task::store::TaskStore;
 use crate::types::id::TaskKey;
+use crate::types::queue_policy::QueuePolicy;
 
 /// A head is filled ahead for this number of further entries like the current one.
-const ENTRIES_AHEAD: usize = 8;
+pub(super) const ENTRIES_AHEAD: usize = 8;
 
 /// What the operations of an entry, or a query, can touch at most.
 #[derive(Default)]
@@ -21,6 +24,43 @@ pub(crate) struct Reach<'a> {
     pub(crate) claims: BTreeMap<(&'a str, Option<&'a str>), usize>,
     /// Whether an operation can pause, limit or delete a queue.
     pub(crate) closes_queues: bool,
+    /// The tenant, the queue and the new policy of each operation that sets or removes one.
+    pub(crate) policies: Vec<(&'a str, &'a str, Option<Arc<QueuePolicy>>)>,
+    pub(crate) claims_follow_policy: bool,
+}
+
+/// What an entry can do to the present state.
+pub(super) struct Course<'a> {
+    pub(super) now: Stamps,
+    pub(super) reach: &'a Reach<'a>,
+    /// The tasks that can leave their stage without a claim, once for each occasion.
+    pub(super) leaving: Vec<u64>,
+    /// The number of expired tasks that claims can end because the due phase has left them.
+    passed_over: usize,
+    /// Includes each queue with paged tasks from which it can claim.
+    pub(super) claimed: BTreeSet<u32>,
+    rounds: BTreeMap<&'a str, Rounds>,
+}
+
+impl Course<'_> {
+    /// Returns how many tasks its claims can remove from a queue.
+    pub(super) fn claims(&self, queue: &Queue) -> usize {
+        self.asked(queue, None) + self.out_of_turn(queue)
+    }
+
+    /// Returns how many of those can come from one ready list.
+    pub(super) fn claims_of(&self, queue: &Queue, order: Order) -> usize {
+        let turns = self.rounds.get(&*queue.tenant).map_or(usize::MAX, |rounds| rounds.turns(queue, order));
+        self.asked(queue, None).min(turns) + self.out_of_turn(queue)
+    }
+
+    fn out_of_turn(&self, queue: &Queue) -> usize {
+        self.asked(queue, Some(&queue.command)) + self.passed_over
+    }
+
+    fn asked(&self, queue: &Queue, command: Option<&str>) -> usize {
+        self.reach.claims.get(&(&*queue.tenant, command)).copied().unwrap_or(0)
+    }
 }
 
 impl TaskStore {
@@ -43,8 +83,10 @@ impl TaskStore {
         let now =
             Stamps { lease: self.clocks.lease.max(stamps.lease), schedule: self.clocks.schedule.max(stamps.schedule) };
         self.paging.wants_expiries = !self.has_expired(now, 2 * self.due_limit());
-        let has_heads = self.prepare_heads(&self.taken(now, reach));
-        let is_ready = has_heads && self.has_expired(now, self.due_limit()) && self.knows_all(reach);
+        let course = self.course(now, reach);
+        let has_heads = self.prepare_heads(&self.taken(&course));
+        let has_others = has_heads && self.has_expired(now, self.due_limit()) && self.knows_all(reach);
+        let is_ready = self.prepare_lines(&course, has_others);
         self.paging.horizon = Some(now.schedule);
         if !is_ready {
             self.name(reach);
@@ -88,38 +130,37 @@ impl TaskStore {
         self.tasks.due.expiries.iter().nth(count - 1).is_some_and(|(time, key)| (time.0, *key) <= frontier)
     }
 
-    /// Returns how many tasks an entry can take from the head of each sequence that continues on disk.
-    fn taken(&self, now: Stamps, reach: &Reach<'_>) -> BTreeMap<Sequence, usize> {
+    fn course<'a>(&self, now: Stamps, reach: &'a Reach<'a>) -> Course<'a> {
         let (due, limit) = (&self.tasks.due, self.due_limit());
         let expired = due.expiries.iter().take_while(|(time, _)| *time <= now.schedule).take(limit);
         let mut leaving: Vec<u64> = expired.map(|(_, key)| *key).collect();
-        // Claims end the expired tasks that the due phase has left.
         let passed_over = if leaving.len() == limit { limit } else { 0 };
         match self.turns(now) {
             Some(turns) => leaving.extend(turns),
             None => leaving.extend(due.first_delays(now, limit, |queue| &self.tasks.queue(queue).delayed)),
         }
         leaving.extend(reach.tasks.iter().map(|(key, _)| key.0));
+        let rounds = self.rounds(reach, leaving.len() + passed_over);
+        Course { now, reach, leaving, passed_over, claimed: self.claimed_queues(reach), rounds }
+    }
 
+    /// Returns how many tasks an entry can take from the head of each sequence that continues on disk.
+    fn taken(&self, course: &Course<'_>) -> BTreeMap<Sequence, usize> {
         let mut taken = BTreeMap::new();
-        for (sequence, position) in leaving.iter().filter_map(|key| position_of(self.tasks.get(self.tasks.find(*key)?)))
-        {
+        let leaving = course.leaving.iter().filter_map(|key| position_of(self.tasks.get(self.tasks.find(*key)?)));
+        for (sequence, position) in leaving {
             if self.window(sequence).is_some_and(|window| window.paged > 0 && position <= window.frontier) {
                 *taken.entry(sequence).or_default() += 1;
             }
         }
-        let rounds = self.rounds(reach, leaving.len() + passed_over);
-        for queue in self.claimed_queues(reach) {
+        for &queue in &course.claimed {
             let entry = self.tasks.queue(queue);
-            let asked = |command| reach.claims.get(&(&*entry.tenant, command)).copied().unwrap_or(0);
-            let out_of_turn = asked(Some(&*entry.command)) + passed_over;
-            let turns = |order| rounds.get(&*entry.tenant).map_or(usize::MAX, |rounds| rounds.turns(entry, order));
-            let mut claims = asked(None) + out_of_turn;
+            let mut claims = course.claims(entry);
             // Claims reach a priority only after they have taken all tasks of the higher ones.
             for (order, window) in entry.windows.range(..Order::Lease).rev().filter(|(_, window)| window.paged > 0) {
                 let taken = taken.entry(Sequence { queue, order: *order }).or_default();
                 let left = (window.head + window.paged as usize).saturating_sub(*taken);
-                *taken += claims.min(out_of_turn.saturating_add(turns(*order)));
+                *taken += claims.min(course.claims_of(entry, *order));
                 claims = claims.saturating_sub(left);
             }
         }
@@ -130,20 +171,21 @@ impl TaskStore {
     fn rounds<'a>(&self, reach: &Reach<'a>, leaving: usize) -> BTreeMap<&'a str, Rounds> {
         let of_tenant = |tenant: &'a str| {
             let claims = reach.claims.range((tenant, None)..).take_while(|((owner, _), _)| *owner == tenant);
-            let tasks = leaving + claims.map(|(_, count)| count).sum::<usize>();
-            (tenant, Rounds::of(self.long_queues(tenant).map(|queue| self.tasks.queue(queue)), tasks))
+            let tasks = leaving + claims.clone().map(|(_, count)| count).sum::<usize>();
+            let turns = self.tasks.tenant(tenant).map(|tenant| &tenant.turns).filter(|_| claims.count() == 1);
+            (tenant, Rounds::of(self.long_queues(tenant).map(|queue| self.tasks.queue(queue)), tasks, turns))
         };
         let tenants = reach.claims.keys().filter(|(_, command)| command.is_none() && !reach.closes_queues);
         tenants.map(|(tenant, _)| of_tenant(tenant)).collect()
     }
 
-    /// Returns queues of a tenant, including all with a window.
+    /// Returns queues of a tenant, including all with paged tasks.
     fn long_queues(&self, tenant: &str) -> impl Iterator<Item = u32> {
         let is_own = move |queue: &u32| self.tasks.queues.get(*queue).is_some_and(|queue| *queue.tenant == *tenant);
         self.paging.queues.iter().copied().filter(is_own)
     }
 
-    /// Returns queues from which an entry can claim, including all such queues with a window.
+    /// Returns queues from which an entry can claim, including all such queues with paged tasks.
     fn claimed_queues(&self, reach: &Reach<'_>) -> BTreeSet<u32> {
         let mut queues = BTreeSet::new();
         for (tenant, command) in reach.claims.keys() {

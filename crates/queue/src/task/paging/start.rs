@@ -7,6 +7,8 @@ use base::codec::Malformed;
 use base::rows::{Row, RowLookup, Unreadable, Value};
 
 use crate::format::backlog::{Backlog, QueueSums};
+use crate::state::packed::Field;
+use crate::state::task::Task;
 use crate::state::window::{Order, START, Sequence};
 use crate::task::paging::fetch::{live_range, missing_rows, walk_after};
 use crate::task::store::TaskStore;
@@ -45,35 +47,33 @@ impl TaskStore {
         }
     }
 
-    /// Passes to `restore` the tasks of short queues, the pinned ones, and the first of each sequence of `backlogs`.
+    /// Passes to `restore` the tasks of short queues, the leased ones, the first of each sequence of `backlogs`, and all
+    /// with keys. It returns whether the task is new and in a sequence.
     pub(in crate::task) fn restore_residents(
         &mut self,
         rows: &mut dyn RowLookup,
         backlogs: &BTreeMap<u32, Backlog>,
         mut restore: impl FnMut(&mut TaskStore, u64, Row<'_>, Admit) -> Result<bool, Malformed>,
     ) -> Result<(), Unreadable> {
-        let mut all = |store: &mut TaskStore, index, group: &[Value<'_>], admit| {
-            let mut visit =
-                |_, key, row: Row<'_>| restore(store, key as u64, row, admit).map(|_| ControlFlow::Continue(()));
-            rows.walk(&live_range(index, group), &mut visit)
-        };
+        let go_on = |_| ControlFlow::Continue(());
         let names: Vec<_> =
             self.tasks.queues.numbered_from(0).map(|(number, queue)| (number, queue.name.clone())).collect();
         for (queue, name) in &names {
             let group = [&*name.tenant, &*name.command, State::Leased.name()].map(Value::Text);
-            all(self, "queue", if backlogs.contains_key(queue) { &group } else { &group[..2] }, Admit::Any)?;
+            let range = live_range("queue", if backlogs.contains_key(queue) { &group } else { &group[..2] });
+            rows.walk(&range, &mut |_, key, row| restore(self, key as u64, row, Admit::Any).map(go_on))?;
         }
-        all(self, "ordering", &[], Admit::WithKeys)?;
-        all(self, "fairness", &[], Admit::WithKeys)?;
-
         for (queue, backlog) in backlogs {
             let name = self.tasks.queue(*queue).name.clone();
             for (order, _) in Order::all().zip(&backlog.waiting).filter(|(_, count)| **count > 0) {
                 walk_after(rows, Some((order, &name)), START, &mut |_, key, row| {
-                    let is_new = restore(self, key as u64, row, Admit::Any)?;
-                    Ok(if is_new { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+                    let is_first = restore(self, key as u64, row, Admit::Any)?;
+                    Ok(if is_first { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
                 })?;
             }
+        }
+        for (index, admit) in [("ordering", Admit::Ordered), ("fairness", Admit::OnlyFair)] {
+            rows.walk(&live_range(index, &[]), &mut |_, key, row| restore(self, key as u64, row, admit).map(go_on))?;
         }
         walk_after(rows, None, START, &mut |time, key, _| {
             if self.tasks.find(key as u64).is_some() {
@@ -114,6 +114,18 @@ impl TaskStore {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::task) enum Admit {
     Any,
-    /// The indexes of keys also contain tasks that have a label with such a name.
-    WithKeys,
+    /// Those with an ordering key. The indexes of keys also contain tasks that have a label with such a name.
+    Ordered,
+    /// Those with a fairness key and no ordering key.
+    OnlyFair,
+}
+
+impl Admit {
+    pub(in crate::task) fn takes(self, task: &Task) -> bool {
+        match self {
+            Admit::Any => true,
+            Admit::Ordered => task.has(Field::OrderingKey),
+            Admit::OnlyFair => task.has(Field::FairnessKey) && !task.has(Field::OrderingKey),
+        }
+    }
 }

@@ -5,7 +5,7 @@
 //! each for a claim of a thousand.
 
 use crate::state::limiter::Access;
-use crate::state::queue::Queue;
+use crate::state::queue::{Queue, Turns};
 use crate::state::window::Order;
 use crate::types::task::PRIORITIES;
 
@@ -14,17 +14,26 @@ pub(super) struct Rounds([Option<u64>; PRIORITIES]);
 
 impl Rounds {
     /// `queues` belong to one tenant, and the entry neither pauses nor limits any. At most `tasks` leave their lists.
-    pub(super) fn of<'a>(queues: impl Iterator<Item = &'a Queue>, tasks: usize) -> Rounds {
+    /// `turns` are those of the tenant, if none of its claims names a queue.
+    pub(super) fn of<'a>(
+        queues: impl Iterator<Item = &'a Queue>,
+        tasks: usize,
+        turns: Option<&[Turns; PRIORITIES]>,
+    ) -> Rounds {
         let mut lists: [Vec<(u64, u64)>; PRIORITIES] = Default::default();
-        // Limits and keys can end the turns of a queue before it is empty.
-        let is_steady =
-            |queue: &&Queue| queue.access == Access::Everyone && queue.limiter.is_none() && queue.keyed.is_none();
-        for queue in queues.filter(is_steady) {
-            for (order, window) in &queue.windows {
-                if let Order::Ready(priority) = *order {
-                    let priority = usize::from(priority);
-                    lists[priority].push((queue.lists[priority].round, window.head as u64 + window.paged));
-                }
+        // Limits can end the turns of a queue before it is empty.
+        for queue in queues.filter(|queue| queue.access == Access::Everyone && queue.limiter.is_none()) {
+            for (priority, list) in queue.lists.iter().enumerate().filter(|(_, list)| list.length > 0) {
+                let ready = queue.waiting(Order::Ready(priority as u8));
+                lists[priority].extend(match &queue.keyed {
+                    None => Some((list.round, ready)),
+                    // Its list can be empty for a moment, and then skips to the round served last. Only a claim that
+                    // names a queue can serve a later round than that of this list.
+                    Some(keyed) => turns.map(|turns| {
+                        let uncertain = if keyed.turns.is_empty() { 0 } else { queue.held(priority) };
+                        (list.round.max(turns[priority].round), ready - u64::from(uncertain))
+                    }),
+                });
             }
         }
         let mut rounds = lists.map(|lists| first_unreached(&lists, tasks as u64));

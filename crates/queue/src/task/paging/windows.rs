@@ -80,16 +80,15 @@ impl TaskStore {
         }
     }
 
-    /// Returns the positions after `after` in a ready list or an index of delays, without pinned tasks.
+    /// Returns the positions after `after` in a ready list or an index of delays, without ready tasks with keys.
     fn listed_after(&self, Sequence { queue, order }: Sequence, after: Position) -> impl Iterator<Item = Position> {
         let first = match order {
             Order::Ready(priority) => self.linked_near(queue, priority, after),
             Order::Lease | Order::Schedule => Slot::NONE,
         };
         let ready = self.linked_from(first).skip_while(move |(position, _)| *position <= after);
-        let delayed = self.tasks.queue(queue).delayed.after(order, after);
-        let delayed = delayed.map(|position| (position, self.tasks.find(position.1).expect("what is indexed is live")));
-        ready.chain(delayed).filter(|(_, slot)| !self.tasks.get(*slot).has_keys()).map(|(position, _)| position)
+        let ready = ready.filter(|(_, slot)| !self.tasks.get(*slot).has_keys()).map(|(position, _)| position);
+        ready.chain(self.tasks.queue(queue).delayed.after(order, after))
     }
 
     /// Returns the task at a frontier if it is still there, and else the first one of the list.

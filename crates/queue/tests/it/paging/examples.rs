@@ -228,21 +228,21 @@ fn a_task_outside_memory_does_not_grow_beyond_the_quota_of_stored_bytes() {
     assert_eq!(member.shard.machine.refuse(&growth), refusal);
 }
 
-fn with_paging() -> Member {
+pub(super) fn with_paging() -> Member {
     let mut member = Member::new();
     member.shard.apply(&ALLOW_PAGING);
     member
 }
 
-fn mail() -> Create<'static> {
+pub(super) fn mail() -> Create<'static> {
     Create::new("acme", "mail", b"{}")
 }
 
-fn cancel(id: TaskId) -> Op<'static> {
+pub(super) fn cancel(id: TaskId) -> Op<'static> {
     Op::Cancel { tenant: "acme", task: id.key, reason: "", force: true }
 }
 
-fn create(member: &mut Member, task: &Create<'_>, count: usize) -> Vec<TaskId> {
+pub(super) fn create(member: &mut Member, task: &Create<'_>, count: usize) -> Vec<TaskId> {
     let id = |_| match run(member, &[Op::Create(task.clone())]).as_deref() {
         Ok([Outcome::Created(created)]) => created.id,
         other => panic!("created a task, got {other:?}"),
@@ -250,20 +250,20 @@ fn create(member: &mut Member, task: &Create<'_>, count: usize) -> Vec<TaskId> {
     (0..count).map(id).collect()
 }
 
-fn claimed(member: &mut Member, count: u16) -> Result<Vec<TaskId>, Unreadable> {
+pub(super) fn claimed(member: &mut Member, count: u16) -> Result<Vec<TaskId>, Unreadable> {
     let Outcome::Claimed(grants) = run(member, &[Op::Claim(claim(count))])?.remove(0) else { panic!("it is a claim") };
     Ok(grants.iter().map(|grant| grant.task.id).collect())
 }
 
 /// Returns the number of live tasks that are only in the checkpoint afterwards.
-fn save_and_evict(member: &mut Member) -> u64 {
+pub(super) fn save_and_evict(member: &mut Member) -> u64 {
     member.shard.save(usize::MAX, |_| ());
     wait(member, |member| !member.is_fetching() && !member.shard.machine.wants_to_page()).expect("rows are intact");
     member.usage().paged_tasks
 }
 
 /// Applies an entry as soon as its tasks are in memory.
-fn run(member: &mut Member, ops: &[Op<'_>]) -> Result<Vec<Outcome>, Unreadable> {
+pub(super) fn run(member: &mut Member, ops: &[Op<'_>]) -> Result<Vec<Outcome>, Unreadable> {
     let operations: Vec<_> = ops.iter().map(encoded).collect();
     wait(member, |member| member.prepare(&operations))?;
     Ok(apply(&mut member.shard, &operations))

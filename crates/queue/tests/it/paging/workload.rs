@@ -26,6 +26,7 @@ const WAITING: &[State] = &[State::Ready, State::Delayed];
 const REDRIVABLE: &[State] = &[State::Dead, State::Failed, State::Cancelled];
 const WEBHOOK: &str = "https://example.org/done";
 const SCHEDULE: ScheduleName<'static> = ScheduleName { tenant: "acme", command: "mail", name: "often" };
+const KEYS: [&str; 4] = ["w", "x", "y", "z"];
 const BULK: [u8; 16] = [7; 16];
 
 /// Returns the first entry: short retention times, the current rules, a schedule and a bulk operation.
@@ -59,11 +60,17 @@ pub(super) struct Workload {
     /// Includes leases that have ended.
     grants: Vec<Grant>,
     batches: Vec<BatchId>,
+    /// One in these numbers of tasks has an ordering key, and a fairness key.
+    key_odds: (u64, u64),
+    keys: &'static [&'static str],
 }
 
 impl Workload {
     pub(super) fn new(seed: u64) -> Workload {
-        Workload { rng: SplitMix::new(seed), tasks: Vec::new(), grants: Vec::new(), batches: Vec::new() }
+        let mut rng = SplitMix::new(seed);
+        let key_odds = [(12, 12), (12, 1), (1_000, 1), (1, 3), (3, 2)][rng.below(5) as usize];
+        let keys = &KEYS[..=rng.below(KEYS.len() as u64) as usize];
+        Workload { rng, tasks: Vec::new(), grants: Vec::new(), batches: Vec::new(), key_odds, keys }
     }
 
     /// Returns the operations of the next entry. `shard` has all its live tasks in memory.
@@ -123,8 +130,8 @@ impl Workload {
         let label = self.maybe(6, &["region", "expiresAt", "orderingKey", "fairnessKey"]);
         let options = TaskMetadata {
             expires_at: self.rng.one_in(4).then(|| self.time(shard)),
-            ordering_key: self.maybe(12, &["x", "y"]).map(Box::from),
-            fairness_key: self.maybe(12, &["x", "y"]).map(Box::from),
+            ordering_key: self.maybe(self.key_odds.0, self.keys).map(Box::from),
+            fairness_key: self.maybe(self.key_odds.1, self.keys).map(Box::from),
             idempotency_mode: key.and_then(|_| self.pick(&modes)),
             labels: label.into_iter().map(|name| (name.into(), "5".into())).collect(),
             ..TaskMetadata::default()
@@ -282,10 +289,15 @@ impl Workload {
             pending: self.maybe(4, &[10, 40]),
             in_flight: self.maybe(4, &[5]),
             rate: self.rng.one_in(4).then(|| Rate::per_minute(600, 3)),
-            in_flight_per_key: self.maybe(2, &[1]),
+            pending_per_key: self.maybe(6, &[20]),
+            in_flight_per_key: self.maybe(2, &[1, 3, 8]),
+            rate_per_key: self.maybe(3, &[1, 6]).map(|burst| Rate::per_minute(120, burst)),
             ..QueueLimits::default()
         };
-        let policy = self.rng.one_in(2).then(|| Arc::new(QueuePolicy { limits, ..QueuePolicy::default() }));
+        let weights = KEYS.map(|key| self.maybe(3, &[2, 6]).map(|weight| (key.into(), weight)));
+        let fairness_weights = weights.into_iter().flatten().collect();
+        let policy = QueuePolicy { limits, fairness_weights, ..QueuePolicy::default() };
+        let policy = (!self.rng.one_in(3)).then(|| Arc::new(policy));
         encoded(&match self.rng.below(10) {
             0 => Op::Pause { tenant, command, length: Some(Millis(2_000)), reason: "", by: "ann" },
             1 => Op::Resume { tenant, command },

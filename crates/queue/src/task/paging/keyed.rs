@@ -1,0 +1,59 @@
+//! Which tasks with keys can leave memory, and what stays of them.
+
+use crate::state::packed::Field;
+use crate::state::paging::{HELD_BYTES, RESIDENT_BYTES};
+use crate::state::task::{Stage, Task};
+use crate::task::store::TaskStore;
+
+/// The number of ready tasks of a key that stay in memory without a weight: the listed one, and the front of its line.
+const STAYING_PER_KEY: u64 = 4;
+
+/// An estimate of the memory of a turn or a lane, in bytes.
+const KEY_BYTES: u64 = 150;
+
+impl TaskStore {
+    /// Returns whether its keys keep a task in memory.
+    pub(in crate::task) fn is_pinned_by_keys(&self, task: &Task) -> bool {
+        let can_leave = || match task.stage {
+            Stage::Ready { .. } | Stage::Leased(_) => false,
+            _ if self.has_turn(task) => false,
+            Stage::Delayed(_) => true,
+            Stage::Held => {
+                self.tasks.queue(task.queue).ready() > self.usual_head(task.queue) && !self.is_at_front(task)
+            }
+        };
+        // Under the earlier rules, a claim can pass any number of turns.
+        task.has_keys() && !(self.has_adopted && can_leave())
+    }
+
+    /// Counts a task with keys that is paged out, or that returns.
+    pub(in crate::task) fn count_paged_keys(&mut self, task: &Task, leaves: bool) {
+        let change = |count: &mut u64| *count = if leaves { *count + 1 } else { count.saturating_sub(1) };
+        if matches!(task.stage, Stage::Held) {
+            change(&mut self.keyed(task.queue).paged);
+            change(&mut self.paging.held);
+            self.paging.queues.insert(task.queue);
+            return;
+        }
+        // With both keys, a task stays only at the front of its turn, or with the turn.
+        let (kind, name) = match (task.text(Field::OrderingKey), task.text(Field::FairnessKey)) {
+            (Some(name), _) => ("\0turn\0", name),
+            (None, Some(name)) => ("\0lane\0", name),
+            (None, None) => return,
+        };
+        let (queue, delayed) = (self.tasks.queue(task.queue), &mut self.paging.delayed_keyed);
+        let key = [&*queue.tenant, "\0", &queue.command, kind, name];
+        let rank = if leaves { delayed.by_key.add(&key) } else { delayed.by_key.remove(&key) };
+        change(&mut delayed.tasks);
+        if rank <= STAYING_PER_KEY {
+            change(&mut delayed.staying);
+        }
+    }
+
+    /// Returns the memory that paged tasks with keys take now, and what they will take beyond it when due, in bytes.
+    pub(crate) fn memory_of_paged_keys(&self) -> (u64, u64) {
+        let (paged, delayed) = (self.tasks.paged, &self.paging.delayed_keyed);
+        let task = RESIDENT_BYTES + paged.extras / paged.tasks.max(1) + KEY_BYTES;
+        (self.paging.held * HELD_BYTES, delayed.tasks * HELD_BYTES + delayed.staying * task)
+    }
+}

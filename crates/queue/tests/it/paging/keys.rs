@@ -1,0 +1,127 @@
+//! What stays in memory of tasks with ordering and fairness keys, and what their claims fetch.
+
+use std::sync::Arc;
+
+use base::Millis;
+use base::rows::{Changes, Unreadable};
+use queue::checkpoint::LIVE;
+use queue::op::{Create, ReadyAt, SetPolicy};
+use queue::options::TaskMetadata;
+use queue::queue_policy::{QueueLimits, QueuePolicy};
+use queue::{Op, Outcome, Rejection};
+
+use super::examples::{cancel, claimed, create, mail, run, save_and_evict, with_paging};
+use super::member::Member;
+
+#[test]
+fn a_flood_leaves_memory_and_keeps_its_order() {
+    let mut member = adopted();
+    let flood = create(&mut member, &fair("flood"), 300);
+    let small = create(&mut member, &fair("small"), 2);
+    assert_eq!(save_and_evict(&mut member), 300 - 4);
+    member.restart();
+    assert!(member.usage().paged_tasks > 260);
+
+    assert_eq!(claimed(&mut member, 4), Ok(vec![flood[0], small[0], flood[1], small[1]]));
+    assert_eq!(claimed(&mut member, 400), Ok(flood[2..].to_vec()));
+}
+
+#[test]
+fn the_tasks_of_an_ordering_key_leave_memory() {
+    let mut member = adopted();
+    let options = TaskMetadata { ordering_key: Some("a".into()), ..TaskMetadata::default() }.stored();
+    let ids = create(&mut member, &Create { options, ..mail() }, 50);
+    assert_eq!(save_and_evict(&mut member), 50 - 3);
+    member.restart();
+
+    run(&mut member, &ids[..20].iter().copied().map(cancel).collect::<Vec<_>>()).unwrap();
+    for id in &ids[20..] {
+        assert_eq!(claimed(&mut member, 5), Ok(vec![*id]));
+        run(&mut member, &[cancel(*id)]).unwrap();
+        save_and_evict(&mut member);
+    }
+}
+
+/// Goal: a claim fetches for the turns of each lane and each queue, not its whole number for each.
+#[test]
+fn a_claim_leaves_many_long_lanes_on_disk() {
+    let names: Vec<String> = (0..20).map(|number| format!("n{number}")).collect();
+    for has_many_queues in [false, true] {
+        let mut member = adopted();
+        for name in &names {
+            create(&mut member, &Create { command: if has_many_queues { name } else { "mail" }, ..fair(name) }, 70);
+        }
+        assert_eq!(save_and_evict(&mut member), 20 * 66);
+        assert_eq!(claimed(&mut member, 60).map(|ids| ids.len()), Ok(60));
+        assert!(member.usage().paged_tasks >= 20 * 63, "{:?}", member.usage());
+    }
+}
+
+/// Goal: delayed tasks reserve what will stay of their keys, so that they fit when they become due.
+#[test]
+fn delayed_tasks_reserve_memory_for_each_key() {
+    let [one_key, many_keys] = [1, 100].map(|keys| {
+        let mut member = adopted();
+        for number in 0..100 {
+            create(
+                &mut member,
+                &Create { schedule: ReadyAt::After(Millis(60_000)), ..fair(&(number % keys).to_string()) },
+                1,
+            );
+        }
+        assert_eq!(save_and_evict(&mut member), 98);
+        let reserved = member.usage().due_bytes;
+        member.restart();
+        assert!(member.usage().due_bytes >= reserved);
+        member.shard.advance(Millis(60_000));
+        assert_eq!(claimed(&mut member, 200).map(|ids| ids.len()), Ok(100));
+        assert_eq!(member.usage().due_bytes, 0);
+        reserved
+    });
+    assert!(one_key < 98 * 50 && many_keys > 98 * 400, "{one_key}, {many_keys}");
+}
+
+#[test]
+fn a_full_key_refuses_only_its_own_tasks_also_if_they_are_on_disk() {
+    let mut member = adopted();
+    create(&mut member, &fair("flood"), 20);
+    create(&mut member, &Create { schedule: ReadyAt::After(Millis(60_000)), ..fair("flood") }, 20);
+    let limits = QueueLimits { pending_per_key: Some(40), ..QueueLimits::default() };
+    let policy = Some(Arc::new(QueuePolicy { limits, ..QueuePolicy::default() }));
+    let set = SetPolicy { tenant: "acme", command: "mail", policy, version: None, by: "ann" };
+    run(&mut member, &[Op::SetPolicy(set)]).unwrap();
+    member.restart();
+    let full = Ok(vec![Outcome::Rejected(Rejection::KeyFull)]);
+
+    assert_eq!(run(&mut member, &[Op::Create(fair("flood"))]), full);
+    create(&mut member, &fair("other"), 1);
+    create(&mut member, &mail(), 1);
+    claimed(&mut member, 1).unwrap();
+    create(&mut member, &fair("flood"), 1);
+    assert_eq!(run(&mut member, &[Op::Create(fair("flood"))]), full);
+}
+
+#[test]
+fn a_vanished_held_task_is_an_error_and_is_not_skipped() {
+    let mut member = adopted();
+    let ids = create(&mut member, &fair("flood"), 30);
+    save_and_evict(&mut member);
+    let (intact, mut changes) = (member.shard.store.clone(), Changes::default());
+    changes.delete(LIVE, 0, ids[20].key.0 as i64);
+    member.shard.store.apply(&changes).unwrap();
+
+    let Unreadable(error) = claimed(&mut member, 30).unwrap_err();
+    assert!(error.contains(&format!("lacks row {}", ids[20].key.0)), "{error}");
+    member.shard.store = intact;
+    assert_eq!(claimed(&mut member, 30), Ok(ids));
+}
+
+fn adopted() -> Member {
+    let mut member = with_paging();
+    member.shard.apply(&Op::AdoptRules { is_from_0_4: false });
+    member
+}
+
+fn fair(key: &str) -> Create<'static> {
+    Create { options: TaskMetadata { fairness_key: Some(key.into()), ..TaskMetadata::default() }.stored(), ..mail() }
+}
