@@ -321,6 +321,13 @@ pub trait StateMachine: Sized + Send + 'static {
         Admission::Propose
     }
 
+    /// Returns whether memory has all that [`StateMachine::refuse`] needs for an operation. If not, its request waits
+    /// like a query.
+    fn prepare_refusal(&mut self, operation: &[u8]) -> bool {
+        let _ = operation;
+        true
+    }
+
     /// Returns the outcome of an operation for which this node has no room. Apply would not refuse it, so unlike after
     /// [`Admission::Refuse`], the leader leaves it out also if it proposes the other operations of its request.
     fn refuse(&self, operation: &[u8]) -> Option<Self::Outcome> {

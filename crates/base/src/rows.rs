@@ -110,6 +110,12 @@ impl<'a> IndexTerm<'a> {
         }
     }
 
+    /// Splits a term that is written as `TERM or NUMBER`. It has the value of that number instead of null.
+    pub fn split_default(term: &'a str) -> (&'a str, Option<i64>) {
+        let split = term.rsplit_once(" or ").and_then(|(term, number)| Some((term, Some(number.parse().ok()?))));
+        split.unwrap_or((term, None))
+    }
+
     /// Returns the name of the column that the term reads.
     pub fn column(self) -> &'a str {
         match self {
@@ -137,13 +143,17 @@ impl<'a> IndexTerm<'a> {
 pub struct BoundTerm {
     term: IndexTerm<'static>,
     place: usize,
+    default: Option<i64>,
 }
 
 impl BoundTerm {
     /// Returns the term's value in a row.
     pub fn of(self, row: Row<'_>) -> Value<'_> {
         let mut values = row.reader();
-        self.term.of(std::iter::from_fn(|| values.value().ok()).nth(self.place).unwrap_or(Value::Null))
+        match self.term.of(std::iter::from_fn(|| values.value().ok()).nth(self.place).unwrap_or(Value::Null)) {
+            Value::Null => self.default.map_or(Value::Null, Value::Int),
+            value => value,
+        }
     }
 
     /// Returns the term's value in a row, if that is a number.
@@ -158,8 +168,9 @@ impl Table {
     /// # Panics
     /// The term's column does not exist.
     pub fn term(&self, term: &'static str) -> BoundTerm {
+        let (term, default) = IndexTerm::split_default(term);
         let term = IndexTerm::parse(term);
-        BoundTerm { term, place: self.column(term.column()) }
+        BoundTerm { term, place: self.column(term.column()), default }
     }
 
     /// Returns the number of columns in the first version of the table. Added columns follow them.
@@ -544,6 +555,13 @@ pub trait RowSource {
     /// [fetch](crate::machine::Fetch) them later.
     fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
         None
+    }
+
+    /// Like [`RowSource::lookup`], for a reader that walks only the indexes of these tables. A snapshot of an earlier
+    /// release can lack others.
+    fn lookup_for(&mut self, tables: &[TableId]) -> Option<&mut dyn RowLookup> {
+        let _ = tables;
+        self.lookup()
     }
 
     /// Returns the data format that the file had before this program converted it, or still has.

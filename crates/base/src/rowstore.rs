@@ -140,8 +140,10 @@ impl StoreLook<'_> {
             let index = &table.indexes[index];
             let mut expected = group.reader();
             let value_of = |term: &str| {
+                let (term, default) = IndexTerm::split_default(term);
                 let term = IndexTerm::parse(term);
-                term.of(values[table.column(term.column())])
+                let value = term.of(values[table.column(term.column())]);
+                default.filter(|_| value == Value::Null).map_or(value, Value::Int)
             };
             let same = |term: &&str| value_of(term) == expected.value().expect("as long as the group");
             let is_there = |term: &str| value_of(term) != Value::Null;

@@ -50,7 +50,7 @@ pub struct QueueMachine {
     own_policy: Option<Policy>,
     /// The number of shards of the cluster. Apply does not use it.
     shard_count: u16,
-    /// Tasks and values share one fetch.
+    /// Tasks, keys and values share one fetch.
     is_fetching: bool,
 }
 
@@ -83,8 +83,8 @@ impl QueueMachine {
         self.store.limit_payload_memory(bytes_max);
     }
 
-    /// Limits the memory for tasks that could be only in the checkpoint to `bytes_max`, without their payloads. It has
-    /// an effect after [`Op::AllowPaging`].
+    /// Limits the memory for tasks that could be only in the checkpoint to `bytes_max`, without their payloads, and
+    /// that for idempotency keys to the same. For tasks, it has an effect after [`Op::AllowPaging`].
     pub fn limit_resident(&mut self, bytes_max: u64) {
         self.store.limit_resident(bytes_max);
     }
@@ -128,10 +128,10 @@ impl QueueMachine {
         self.store.parts().all()
     }
 
-    /// Returns what finds the tasks of operations, if some tasks are not in memory.
+    /// Returns what finds the tasks of operations, if some tasks or keys are not in memory.
     fn references(&self) -> Option<References<'_>> {
         let references = References { store: &self.store, schedules: &self.features.schedules };
-        self.store.has_paged(Scope::Ended).then_some(references)
+        (self.store.has_paged(Scope::Ended) || self.store.has_paged_keys()).then_some(references)
     }
 
     /// Returns whether an operation creates a task that no claim would find here. Only a restore undoes a spreading,
@@ -406,24 +406,28 @@ impl StateMachine for QueueMachine {
         if !self.wants_to_page() {
             return None;
         }
-        let (tasks, values) = (self.store.page(), self.features.values.heads.next_fetch());
-        self.is_fetching = tasks.is_some() || values.is_some();
+        let (tasks, keys, values) =
+            (self.store.page(), self.store.page_keys(), self.features.values.heads.next_fetch());
+        self.is_fetching = tasks.is_some() || keys.is_some() || values.is_some();
         if !self.is_fetching {
             return None;
         }
         Some(Box::new(move |rows| {
             let tasks = tasks.map(|request| request.read(rows));
+            let keys = keys.map(|request| request.read(rows)).unwrap_or_default();
             let values = values.map(|request| request.read(rows)).unwrap_or_default();
             Box::new(move |machine: &mut QueueMachine| {
                 machine.is_fetching = false;
                 let tasks = tasks.map_or(Ok(()), |found| machine.store.load(found));
-                tasks.and(machine.features.values.heads.load(values))
+                tasks.and(machine.store.load_keys(keys)).and(machine.features.values.heads.load(values))
             })
         }))
     }
 
     fn wants_to_page(&self) -> bool {
-        !self.is_fetching && (self.store.wants_to_page() || self.features.values.heads.wants_to_page())
+        let store = &self.store;
+        !self.is_fetching
+            && (store.wants_to_page() || store.wants_to_page_keys() || self.features.values.heads.wants_to_page())
     }
 
     fn begin_entry(&mut self, entry: &EntryInfo, effects: &mut Effects<Self>) {
@@ -553,6 +557,12 @@ impl StateMachine for QueueMachine {
             self.features.bulk.refusal(operation, |task| redrive::hold_of(&self.store, task))
         };
         refusal.map_or(Admission::Propose, |rejection| Admission::Refuse(Outcome::Rejected(rejection)))
+    }
+
+    fn prepare_refusal(&mut self, operation: &[u8]) -> bool {
+        let is_in_doubt =
+            self.references().is_some() && is_creation(operation) && self.capacity().refusal(operation).is_some();
+        !is_in_doubt || self.prepare_query(&Query::Repeats([operation.into()].into()))
     }
 
     fn refuse(&self, operation: &[u8]) -> Option<Outcome> {

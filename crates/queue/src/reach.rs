@@ -1,4 +1,4 @@
-//! Names the tasks that an operation or a query can touch, so that they are in memory before it runs.
+//! Names the tasks and idempotency keys that an operation or a query can touch, so that memory has them.
 //!
 //! Naming too much costs a read. Naming too little would make replicas differ, so no `match` here has a wildcard for
 //! operations.
@@ -13,7 +13,7 @@ use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, CreationKey};
 use crate::types::id::TaskKey;
 use crate::types::idempotency::scope_digest;
-use crate::types::op::{Op, Redrive, SetPolicy};
+use crate::types::op::{Delete, Discard, Op, Redrive, SetPolicy};
 use crate::types::outbox::OutboxOp;
 use crate::types::query::Query;
 use crate::types::schedules::ScheduleOp;
@@ -39,15 +39,19 @@ impl References<'_> {
             | Query::TaskAfter { id, .. }
             | Query::History { id, .. }
             | Query::Lease { id, .. } => Reach { tasks: vec![(id.key, Scope::Live)], ..Reach::default() },
+            Query::KeyEnds(keys) => Reach { keys: keys.iter().map(|(_, scope)| *scope).collect(), ..Reach::default() },
             Query::Repeats(operations) => self.of_entry(operations.iter().map(|operation| &**operation)),
             _ => Reach::default(),
         }
     }
 
     fn add<'a>(&self, operation: &'a [u8], reach: &mut Reach<'a>) {
-        // This spares most creations the decoding of their options.
-        if is_creation(operation) && plain_creation(operation).is_ok_and(|create| self.bound_task(&create).is_none()) {
-            return;
+        if let Some(create) = is_creation(operation).then(|| plain_creation(operation).ok()).flatten() {
+            reach.keys.extend(self.store.scope_of_creation(&create));
+            // This spares most creations the decoding of their options.
+            if self.bound_task(&create).is_none() {
+                return;
+            }
         }
         // Apply stops at an unknown operation.
         let Ok(op) = codec::decode(operation) else { return };
@@ -75,11 +79,13 @@ impl References<'_> {
             Op::Edit(edit) | Op::Rewrite(edit) => reach.tasks.push(live(edit.task)),
             Op::Readmit(redrive) | Op::Redrive(redrive) => {
                 reach.tasks.push(ended(redrive.task));
-                reach.tasks.extend(self.rivals(&redrive).into_iter().flatten().flatten().map(live));
+                self.add_rivals(&redrive, reach);
             }
             Op::Amend(amend) => reach.tasks.push(ended(amend.task)),
-            Op::Delete(delete) => reach.tasks.push(ended(delete.task)),
-            Op::Discard(discard) => reach.tasks.push(ended(discard.task)),
+            Op::Delete(Delete { task, key, .. }) | Op::Discard(Discard { task, key, .. }) => {
+                reach.tasks.push(ended(task));
+                reach.keys.extend(key);
+            }
             Op::Callback(CallbackOp::End(end)) => reach.tasks.push(ended(end.id.task)),
             Op::Callback(CallbackOp::Resend(resend)) => reach.tasks.push(ended(resend.task)),
             Op::Schedule(ScheduleOp::Step(step)) => reach.tasks.extend(self.schedules.overlapped(&step).map(live)),
@@ -91,7 +97,7 @@ impl References<'_> {
                 reach.policies.push((tenant, command, policy));
             }
             Op::Pause { .. } | Op::DeleteQueue { .. } => reach.closes_queues = true,
-            // A batch changes tasks only through the outbox. Its tasks, and those of schedules, have no unique keys.
+            // A batch changes tasks only through the outbox. Its tasks, and those of schedules, have no idempotency keys.
             Op::Batch(_)
             | Op::Callback(
                 CallbackOp::Begin
@@ -135,13 +141,16 @@ impl References<'_> {
         self.store.bound_task(&key.scope)
     }
 
-    /// Returns the tasks that have the unique key and the turn of a task that is redriven.
-    fn rivals(&self, redrive: &Redrive<'_>) -> Option<[Option<TaskKey>; 2]> {
-        let task = record::decode(redrive.record, self.store.id(redrive.task.0)).ok()?;
-        let options = task.options.as_ref()?;
-        let scope = options.idempotency_mode.map(|_| scope_digest(&task.tenant, &task.command, &task.idempotency_key));
+    /// Adds the key of a task that is redriven, and the tasks that have its unique key and its turn.
+    fn add_rivals(&self, redrive: &Redrive<'_>, reach: &mut Reach<'_>) {
+        let Ok(task) = record::decode(redrive.record, self.store.id(redrive.task.0)) else { return };
+        let text = Some(&task.idempotency_key).filter(|text| !text.is_empty());
+        let scope = text.map(|text| scope_digest(&task.tenant, &task.command, text));
+        reach.keys.extend(scope);
+        let Some(options) = &task.options else { return };
+        let rival = options.idempotency_mode.and(scope).and_then(|scope| self.store.bound_task(&scope));
         let turn = self.store.queue_id(&task.tenant, &task.command).zip(options.ordering_key.as_deref());
-        let holder = turn.and_then(|(queue, name)| self.store.turn_holder(queue, name));
-        Some([scope.and_then(|scope| self.store.bound_task(&scope)), holder.map(TaskKey)])
+        let holder = turn.and_then(|(queue, name)| self.store.turn_holder(queue, name)).map(TaskKey);
+        reach.tasks.extend(rival.into_iter().chain(holder).map(|task| (task, Scope::Live)));
     }
 }

@@ -74,6 +74,33 @@ pub(crate) struct ReadRequest<Q, C> {
     pub(crate) client: C,
 }
 
+/// A request that waits for rows of the checkpoint.
+pub(crate) enum AwaitsRows<Q, C> {
+    Query(ReadRequest<Q, C>),
+    /// See [`StateMachine::prepare_refusal`].
+    Write(Operations, Option<Wait>, C),
+}
+
+impl<Q, C> AwaitsRows<Q, C> {
+    fn prepare<S: StateMachine<Query = Q>>(&self, machine: &mut S) -> bool {
+        match self {
+            AwaitsRows::Query(question) => machine.prepare_query(&question.query),
+            AwaitsRows::Write(operations, ..) => prepare_refusals(machine, operations),
+        }
+    }
+
+    fn into_client(self) -> C {
+        match self {
+            AwaitsRows::Query(ReadRequest { client, .. }) | AwaitsRows::Write(_, _, client) => client,
+        }
+    }
+}
+
+/// Prepares all operations of a request, so that one fetch serves them.
+fn prepare_refusals<S: StateMachine>(machine: &mut S, operations: &Operations) -> bool {
+    operations.iter().filter(|operation| !machine.prepare_refusal(operation)).count() == 0
+}
+
 /// A reply that requires a confirmation that this node still leads.
 enum UnconfirmedReply<S: StateMachine, C> {
     /// The answer to a query.
@@ -141,7 +168,7 @@ pub(crate) struct Shard<S: StateMachine, C> {
     pub(crate) is_stalled: bool,
     waiters: Waiters<S::Query, S::Outcome, C>,
     reads: Reads<UnconfirmedReply<S, C>>,
-    pub(crate) paging: Paging<ReadRequest<S::Query, C>>,
+    pub(crate) paging: Paging<AwaitsRows<S::Query, C>>,
     catch_up: CatchUp,
     followers: Followers,
     agreement: Agreement,
@@ -466,6 +493,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if !self.takes_writes() {
             return refuse(fx, client, Unavailable::NoLeader);
         }
+        if !prepare_refusals(self.loaded_mut(), &operations) {
+            return self.await_rows(now, AwaitsRows::Write(operations, wait, client), fx);
+        }
         let mut keys = Vec::new();
         let left_out = Refusals::take(self.loaded(), &mut operations);
         let mut refused = Vec::new();
@@ -697,10 +727,16 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             UnconfirmedReply::Answer(question) => {
                 if self.loaded_mut().prepare_query(&question.query) {
                     self.answer_query(question, fx);
-                } else if let Some(question) = self.paging.hold_query(now.mono, question) {
-                    refuse(fx, question.client, Unavailable::Overloaded);
+                } else {
+                    self.await_rows(now, AwaitsRows::Query(question), fx);
                 }
             }
+        }
+    }
+
+    fn await_rows(&mut self, now: Now, request: AwaitsRows<S::Query, C>, fx: &mut Effects<S, C>) {
+        if let Some(request) = self.paging.hold_query(now.mono, request) {
+            refuse(fx, request.into_client(), Unavailable::Overloaded);
         }
     }
 
@@ -719,13 +755,16 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
     }
 
-    /// Answers the queries whose rows have arrived. The state has only advanced, so it is still fresh enough.
-    fn repeat_queries(&mut self, fx: &mut Effects<S, C>) {
+    /// Continues the requests whose rows have arrived. The state has only advanced, so it is still fresh enough.
+    fn repeat_queries(&mut self, now: Now, fx: &mut Effects<S, C>) {
         let mut passed = 0;
         while let Some(machine) = &mut self.machine
-            && let Some(question) = self.paging.next_ready(&mut passed, |held| machine.prepare_query(&held.query))
+            && let Some(request) = self.paging.next_ready(&mut passed, |held| held.prepare(machine))
         {
-            self.answer_query(question, fx);
+            match request {
+                AwaitsRows::Query(question) => self.answer_query(question, fx),
+                AwaitsRows::Write(operations, wait, client) => self.submit(now, operations, wait, client, fx),
+            }
         }
     }
 
@@ -756,7 +795,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         self.report_events(fx);
         if self.paging.begin_turn(now.mono) {
-            self.repeat_queries(fx);
+            self.repeat_queries(now, fx);
         }
         self.is_acknowledging = false;
         self.work(now, fx)?;
@@ -1283,8 +1322,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             let unproposed: Vec<_> = self.batch.drain().collect();
             self.fail(unproposed, Unavailable::NoLeader, fx);
         }
-        while let Some(question) = self.paging.next_late(now.mono) {
-            refuse(fx, question.client, Unavailable::TooStale);
+        while let Some(request) = self.paging.next_late(now.mono) {
+            let is_query = matches!(request, AwaitsRows::Query(_));
+            refuse(fx, request.into_client(), if is_query { Unavailable::TooStale } else { Unavailable::Overloaded });
         }
         for late in self.reads.take_late(now.mono) {
             match late {

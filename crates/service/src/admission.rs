@@ -169,7 +169,9 @@ impl Admission {
             }
             Occupant::Batches => ("batches", "let workers end them, or run `codeq batch cancel ID`"),
             Occupant::Keys => {
-                ("idempotency keys", "wait for their window, or run `codeq task cleanup --older-than 0s --keyed`")
+                let remedy = "let workers end their tasks, and then wait for their window, or run `codeq task cleanup \
+                              --older-than 0s --keyed`";
+                ("idempotency keys", remedy)
             }
             Occupant::Sessions => ("producer sessions", "reuse clients; the server forgets idle sessions"),
             Occupant::Values => {

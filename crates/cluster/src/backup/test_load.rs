@@ -47,6 +47,11 @@ impl RowSource for WhileMemoryLasts<'_> {
         self.rows.lookup()?;
         Some(self)
     }
+
+    fn lookup_for(&mut self, tables: &[TableId]) -> Option<&mut dyn RowLookup> {
+        self.rows.lookup_for(tables)?;
+        Some(self)
+    }
 }
 
 const HAS_LOOKUP: &str = "the wrapper offers a lookup only if its rows have one";
@@ -57,11 +62,11 @@ impl RowLookup for WhileMemoryLasts<'_> {
         if self.has_stopped {
             return Err(Unreadable("memory is low".into()));
         }
-        self.rows.lookup().expect(HAS_LOOKUP).get(table, slice, key)
+        self.rows.lookup_for(&[]).expect(HAS_LOOKUP).get(table, slice, key)
     }
 
     fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), Unreadable> {
-        self.rows.lookup().expect(HAS_LOOKUP).walk(range, &mut |order, key, row| {
+        self.rows.lookup_for(&[range.table]).expect(HAS_LOOKUP).walk(range, &mut |order, key, row| {
             self.has_stopped |= self.alarms.is_raised(Alarm::MemoryLow);
             if self.has_stopped { Err(Malformed) } else { visit(order, key, row) }
         })

@@ -150,7 +150,10 @@ pub(crate) const TABLES: &[Table] = &[
         name: "idempotency",
         sliced: false,
         columns: columns! { scope BLOB, body BLOB, since INTEGER, window INTEGER NULL },
-        indexes: &[],
+        indexes: &[
+            RowIndex { name: "scope", group: &["scope"], order: None, present: None },
+            RowIndex { name: "window", group: &["window or -1"], order: Some("since"), present: None },
+        ],
     },
     Table {
         name: "slices",

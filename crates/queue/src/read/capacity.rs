@@ -5,6 +5,7 @@ use crate::format::codec;
 use crate::format::create::plain_creation;
 use crate::rules::lease::leased_slot;
 use crate::rules::limits::queue_refusal;
+use crate::state::bindings::KEY_BYTES;
 use crate::state::paging::{REDRIVABLE_BYTES, Scope};
 use crate::task::store::TaskStore;
 use crate::types::admission::{
@@ -20,8 +21,8 @@ use crate::types::session::SESSION_BYTES;
 /// this much in their queues.
 const WAITING_TASK_BYTES: u64 = 256;
 
-/// An estimate for the description of a shortage, in bytes.
-const KEY_BYTES: u64 = 50;
+/// An estimate of the row of an idempotency key with its index entries, in bytes.
+const STORED_KEY_BYTES: u64 = 110;
 
 /// The limits of this node for one shard. They are not replicated. 0 means no limit.
 #[derive(Clone, Copy, Default)]
@@ -82,7 +83,7 @@ impl Capacity<'_> {
     /// Returns whether the shard has what an operation would add, or will reject it for its task.
     pub(crate) fn is_repeat(&self, op: &Op<'_>) -> bool {
         match op {
-            Op::Create(create) => self.store.is_answered(create),
+            Op::Create(create) => self.store.knows_key_of(create) && self.store.is_answered(create),
             Op::Batch(BatchOp::Add(added)) => self.features.observers.batches.adds_nothing(added),
             Op::Schedule(ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set)) => {
                 self.features.schedules.adds_nothing(set)
@@ -132,6 +133,7 @@ impl Capacity<'_> {
         let resident = batches.bytes as u64 + held.bytes + (batches.tasks as u64 + held.tasks) * TASK_BYTES;
         let dormant = self.features.observers.batches.dormant_bytes().values().sum::<usize>() as u64;
         let copied = self.features.observers.batches.copied_bytes();
+        let (keys, resident_keys) = self.store.key_counts();
         let both = |bytes| Footprint { memory: bytes, disk: bytes };
         ShardUsage {
             occupants: vec![
@@ -142,7 +144,7 @@ impl Capacity<'_> {
                 ),
                 (Occupant::DeadLetters, Footprint { memory: located(dead.tasks), disk: dead.bytes }),
                 (Occupant::Batches, Footprint { memory: resident, disk: resident + dormant + copied }),
-                (Occupant::Keys, both(self.store.key_count() as u64 * KEY_BYTES)),
+                (Occupant::Keys, Footprint { memory: resident_keys * KEY_BYTES, disk: keys * STORED_KEY_BYTES }),
                 (Occupant::Schedules, both(self.features.schedules.bytes() as u64)),
                 (Occupant::Sessions, both(sessions.count * SESSION_BYTES)),
                 (Occupant::Values, self.features.values.footprint()),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base::Millis;
 
 use crate::rules::lease::lease_bounds;
+use crate::state::packed::Field;
 use crate::state::task::{Lease, LeaseDetails, Slot};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
@@ -55,8 +56,9 @@ pub(crate) fn claim(
     while count < claim.count {
         let Some(selection) = store.next_for(claim) else { break };
         if store.selected(&selection).has_expired(store.clocks().schedule) {
-            // The due phase has reached its limit before this task. Behind one with keys, any number can follow.
-            if (store.has_adopted() && store.selected(&selection).has_keys()) || !store.count_expiry() {
+            // The due phase has reached its limit before this task. The end of one with any key can need rows on disk.
+            let task = store.selected(&selection);
+            if (store.has_adopted() && (task.has_keys() || task.has(Field::IdempotencyKey))) || !store.count_expiry() {
                 store.wake_claims(selection.queue);
                 break;
             }

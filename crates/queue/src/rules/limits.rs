@@ -59,5 +59,8 @@ pub(crate) fn queue_refusal(store: &TaskStore, encoded: &[u8]) -> Option<Rejecti
     let needs_options = store.queue_policy(queue).is_some_and(|own| own.limits.pending_per_key.is_some());
     let create = &if needs_options { decode_creation(encoded).ok()? } else { plain };
     let checked = check_payload(store, queue, create.payload).and_then(|()| check_limits_for(store, queue, create));
-    checked.err().filter(|_| !store.is_repeat(queue, create) && !store.is_misplaced(queue, create))
+    // Apply decides on a task whose key is only in the checkpoint.
+    checked
+        .err()
+        .filter(|_| store.knows_key_of(create) && !store.is_repeat(queue, create) && !store.is_misplaced(queue, create))
 }

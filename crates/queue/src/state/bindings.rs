@@ -1,13 +1,26 @@
-//! The idempotency keys that are bound to tasks.
+//! The idempotency keys in memory: a cache of the table `idempotency`, with the changes that it lacks.
 //!
-//! A shard can hold a day of keys, so their layout is compact: `key_logs` stores each key once, and an index has only
-//! its place. Together they take 42 to 48 bytes for a key.
+//! Invariants:
+//!
+//! 1. What memory has of a scope is current, also that it is free. Without a frontier, all other scopes are free.
+//! 2. A scope leaves memory only after it is saved, and never during a fetch. So a fetched key that memory lacks is
+//!    current.
+//! 3. Keys without a window stay, because the end of any task can free one.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::codec::Malformed;
 use base::map::DigestMap;
+use base::rows::{Row, RowWriter, Value};
 use base::{LeaseTime, Millis};
-use hashbrown::HashTable;
 
-use crate::state::key_logs::{BoundKey, KeyLogs, KeyPlace};
+use crate::state::key_logs::{KeyLogs, KeyPlace, KeyScope, OwnWindow};
+
+/// An estimate of the memory of a key, in bytes.
+pub(crate) const KEY_BYTES: u64 = 200;
+
+/// Marks a binding without a window.
+pub(crate) const UNTIL_ENDED: LeaseTime = LeaseTime(i64::MAX as u64);
 
 /// The binding of an idempotency key, as the checkpoint stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,110 +34,53 @@ pub(crate) struct Binding {
     pub(crate) since: LeaseTime,
 }
 
-/// Marks a binding without a window.
-pub(crate) const UNTIL_ENDED: LeaseTime = LeaseTime(i64::MAX as u64);
-
-/// The bound keys, by scope digest. It can still have expired ones.
-pub(crate) struct KeyBindings {
-    logs: KeyLogs,
-    /// The places of the keys in `logs`, divided by the last byte of the scope. Each table grows on its own, so growth
-    /// needs little spare memory and delays no entry for long.
-    index: Vec<HashTable<KeyPlace>>,
-    /// The keys without a window. Each belongs to a live task.
-    until_ended: DigestMap<Binding>,
+/// A binding, as the rules see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BoundKey {
+    pub(crate) task: u64,
+    /// The first half of the request's digest. It only decides between two answers, of which neither changes the state.
+    pub(crate) body: [u8; 8],
+    pub(crate) since: LeaseTime,
+    /// The window of its queue at that time.
+    pub(crate) window: OwnWindow,
 }
 
-/// Maximum number of expired keys that an entry removes.
-const TIDIED_PER_ENTRY: usize = 4_096;
-
-impl Default for KeyBindings {
-    fn default() -> KeyBindings {
-        KeyBindings { logs: KeyLogs::default(), index: vec![HashTable::new(); 256], until_ended: DigestMap::default() }
-    }
-}
-
-impl KeyBindings {
-    pub(crate) fn count(&self) -> usize {
-        self.index.iter().map(HashTable::len).sum::<usize>() + self.until_ended.len()
-    }
-
-    /// Frees a key if it is bound to this task. Returns true if it was.
-    pub(crate) fn unbind(&mut self, scope: &[u8; 16], task: u64) -> bool {
-        self.get(scope).is_some_and(|bound| bound.task == task) && self.remove(scope).is_some()
-    }
-
-    /// Binds a key to the newest task, for its own `window` or for the general one. Returns the task to which it was
-    /// bound before.
-    pub(crate) fn bind(&mut self, scope: [u8; 16], binding: Binding, window: Option<Millis>) -> Option<u64> {
-        let before = self.remove(&scope);
-        if binding.since == UNTIL_ENDED {
-            self.until_ended.insert(scope, binding);
-        } else {
-            let place = self.logs.push(binding.of(scope, window));
-            let rehash = |place: &KeyPlace| hash(&self.logs.get(*place).scope);
-            self.index[table(&scope)].insert_unique(hash(&scope), place, rehash);
-        }
-        before
-    }
-
-    /// Removes expired keys. Returns the tasks to which they were bound.
-    pub(crate) fn tidy(&mut self, now: LeaseTime, window: Millis) -> Vec<u64> {
-        let mut freed = Vec::new();
-        while freed.len() < TIDIED_PER_ENTRY
-            && let Some(expired) = self.first_expired(now, window)
-        {
-            self.remove(&expired.scope);
-            freed.push(expired.task);
-        }
-        freed
-    }
-
-    /// Returns when the next key expires.
-    pub(crate) fn next_end(&self, window: Millis) -> Option<LeaseTime> {
-        let general = self.logs.first(None).map(|first| first.end(window));
-        general.into_iter().chain(self.logs.next_own_end().map(|(end, _)| end)).min()
-    }
-
-    /// Returns the oldest task whose key has a window.
-    pub(crate) fn oldest_task(&self) -> Option<u64> {
-        self.logs.oldest_task()
-    }
-
-    /// All replicas must free the same keys: first those with the general window, then the others by their end.
-    fn first_expired(&self, now: LeaseTime, window: Millis) -> Option<BoundKey> {
-        self.logs.first(None).filter(|first| first.end(window) <= now).or_else(|| {
-            let (_, own) = self.logs.next_own_end().filter(|(end, _)| *end <= now)?;
-            self.logs.first(Some(own))
-        })
-    }
-
-    /// Returns the key, even if its window is over.
-    pub(crate) fn get(&self, scope: &[u8; 16]) -> Option<BoundKey> {
-        match self.index[table(scope)].find(hash(scope), |place| self.logs.get(*place).scope == *scope) {
-            Some(place) => Some(self.logs.get(*place)),
-            None => self.until_ended.get(scope).map(|binding| binding.of(*scope, None)),
-        }
-    }
-
-    /// Removes a key. Returns its task.
-    fn remove(&mut self, scope: &[u8; 16]) -> Option<u64> {
-        let table = &mut self.index[table(scope)];
-        let Ok(found) = table.find_entry(hash(scope), |place| self.logs.get(*place).scope == *scope) else {
-            return self.until_ended.remove(scope).map(|binding| binding.task);
-        };
-        let (place, _) = found.remove();
-        if table.capacity() > 8 * table.len() {
-            table.shrink_to(2 * table.len(), |place| hash(&self.logs.get(*place).scope));
-        }
-        let task = self.logs.get(place).task;
-        self.logs.remove(place);
-        Some(task)
-    }
-}
+/// The row of a key.
+pub(crate) type KeyRow = (KeyScope, Binding, OwnWindow);
 
 impl Binding {
-    fn of(self, scope: [u8; 16], window: Option<Millis>) -> BoundKey {
-        BoundKey { scope, task: self.task, body: first_half(&self.body), since: self.since, window }
+    fn within(self, window: OwnWindow) -> BoundKey {
+        BoundKey { task: self.task, body: first_half(&self.body), since: self.since, window }
+    }
+
+    pub(crate) fn place(&self) -> KeyPlace {
+        (self.since, self.task)
+    }
+
+    pub(crate) fn put((scope, binding, window): &KeyRow, row: &mut RowWriter<'_>) {
+        row.value(Value::Blob(scope));
+        row.value(Value::Blob(&binding.body));
+        row.number(binding.since.0);
+        row.added_number(window.map(|window| window.0));
+    }
+
+    pub(crate) fn read(key: i64, row: Row<'_>) -> Result<KeyRow, Malformed> {
+        let mut row = row.reader();
+        let (scope, body) = (row.maybe_array()?.ok_or(Malformed)?, row.maybe_array()?.ok_or(Malformed)?);
+        let binding =
+            Binding { task: u64::try_from(key).map_err(|_| Malformed)?, body, since: LeaseTime(row.number()?) };
+        Ok((scope, binding, row.added_number()?.map(Millis)))
+    }
+}
+
+impl BoundKey {
+    /// Returns when the key expires. `general` is the window of the settings.
+    pub(crate) fn end(&self, general: Millis) -> LeaseTime {
+        self.since + self.window.unwrap_or(general)
+    }
+
+    pub(crate) fn place(&self) -> KeyPlace {
+        (self.since, self.task)
     }
 }
 
@@ -133,13 +89,182 @@ pub(crate) fn first_half(digest: &[u8; 16]) -> [u8; 8] {
     *digest.first_chunk().expect("16 bytes begin with 8")
 }
 
-/// A digest is uniformly distributed, so its bytes serve as the hash.
-fn hash(scope: &[u8; 16]) -> u64 {
-    u64::from_le_bytes(first_half(scope))
+/// What memory knows of a scope.
+struct Cached {
+    key: Option<BoundKey>,
+    /// The number of the save that contains this state.
+    save: u64,
 }
 
-fn table(scope: &[u8; 16]) -> usize {
-    usize::from(scope[15])
+/// What entries or queries can touch.
+#[derive(Default)]
+pub(crate) struct KeyNeeds {
+    pub(crate) scopes: BTreeSet<KeyScope>,
+    /// The lengths of heads.
+    pub(crate) heads: BTreeMap<OwnWindow, usize>,
+}
+
+/// The bound keys. It can still have expired ones.
+#[derive(Default)]
+pub(crate) struct KeyBindings {
+    cached: DigestMap<Cached>,
+    logs: KeyLogs,
+    /// The keys without a window. Each belongs to a live task.
+    until_ended: DigestMap<Binding>,
+    /// The number of keys with a window, including those that are only in the checkpoint.
+    timed: u64,
+    /// The numbers of the last save that has begun, and of the last one that has ended.
+    frozen: u64,
+    saved: u64,
+    /// The number of scopes that the last eviction had to keep, until the next save.
+    kept: usize,
+}
+
+impl KeyBindings {
+    pub(crate) fn count(&self) -> u64 {
+        self.timed + self.until_ended.len() as u64
+    }
+
+    /// Returns the number of keys with a window.
+    pub(crate) fn timed(&self) -> u64 {
+        self.timed
+    }
+
+    pub(crate) fn resident(&self) -> u64 {
+        (self.cached.len() + self.until_ended.len()) as u64
+    }
+
+    pub(crate) fn logs(&self) -> &KeyLogs {
+        &self.logs
+    }
+
+    /// Returns whether memory has all keys.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.logs.frontiers().is_empty()
+    }
+
+    /// Returns whether memory has the key of a scope, or shows that there is none.
+    pub(crate) fn knows(&self, scope: &KeyScope) -> bool {
+        self.is_complete() || self.has(scope)
+    }
+
+    fn has(&self, scope: &KeyScope) -> bool {
+        self.cached.contains_key(scope) || self.until_ended.contains_key(scope)
+    }
+
+    /// Returns the key, even if its window is over.
+    pub(crate) fn get(&self, scope: &KeyScope) -> Option<BoundKey> {
+        let key = self.until_ended.get(scope).map(|binding| binding.within(None));
+        let key = key.or_else(|| self.cached.get(scope)?.key);
+        assert!(key.is_some() || self.knows(scope), "the entry or the query was prepared for this key");
+        key
+    }
+
+    /// Binds a key to the newest task, for its own `window` or for the general one. Returns the task to which it was
+    /// bound before.
+    pub(crate) fn bind(&mut self, scope: KeyScope, binding: Binding, window: OwnWindow) -> Option<u64> {
+        let before = self.remove(&scope);
+        self.timed += u64::from(binding.since != UNTIL_ENDED);
+        self.insert((scope, binding, window), self.frozen + 1);
+        before
+    }
+
+    /// Frees a key if it is bound to this task. Returns true if it was.
+    pub(crate) fn unbind(&mut self, scope: &KeyScope, task: u64) -> bool {
+        self.get(scope).is_some_and(|bound| bound.task == task) && self.remove(scope).is_some()
+    }
+
+    /// Returns whether a key is bound until this task has ended.
+    pub(crate) fn lasts_for(&self, scope: &KeyScope, task: u64) -> bool {
+        self.until_ended.get(scope).is_some_and(|binding| binding.task == task)
+    }
+
+    /// Removes expired keys. Returns the tasks to which they were bound.
+    pub(crate) fn tidy(&mut self, now: LeaseTime, window: Millis) -> Vec<u64> {
+        self.logs.expired(now, window).iter().filter_map(|scope| self.remove(scope)).collect()
+    }
+
+    fn insert(&mut self, (scope, binding, window): KeyRow, save: u64) {
+        if binding.since == UNTIL_ENDED {
+            self.until_ended.insert(scope, binding);
+        } else {
+            self.logs.insert(window, binding.place(), scope);
+            self.cached.insert(scope, Cached { key: Some(binding.within(window)), save });
+        }
+    }
+
+    /// Removes a key. Returns its task.
+    fn remove(&mut self, scope: &KeyScope) -> Option<u64> {
+        let key = self.get(scope)?;
+        if self.until_ended.remove(scope).is_none() {
+            self.logs.remove(key.window, key.place());
+            self.timed -= 1;
+        }
+        self.cached.insert(*scope, Cached { key: None, save: self.frozen + 1 });
+        Some(key.task)
+    }
+
+    /// Adds a row at a start, in the order of the tasks. Without `keeps_all`, each log keeps only its first key.
+    pub(crate) fn restore(&mut self, row @ (_, binding, window): KeyRow, keeps_all: bool) {
+        let is_timed = binding.since != UNTIL_ENDED;
+        self.timed += u64::from(is_timed);
+        let first = (is_timed && !keeps_all).then(|| self.logs.head(window, None).next()).flatten();
+        match first {
+            Some((first, _)) => self.logs.set_frontier(window, Some(first)),
+            None => self.insert(row, 0),
+        }
+    }
+
+    /// Adds what a fetch has found: keys, the scopes that it has looked for, and the new frontiers of logs.
+    pub(crate) fn load(
+        &mut self,
+        rows: Vec<KeyRow>,
+        searched: Vec<KeyScope>,
+        frontiers: Vec<(OwnWindow, Option<KeyPlace>)>,
+    ) {
+        for row in rows {
+            if !self.has(&row.0) {
+                self.insert(row, 0);
+            }
+        }
+        for scope in searched {
+            self.cached.entry(scope).or_insert(Cached { key: None, save: 0 });
+        }
+        frontiers.into_iter().for_each(|(window, frontier)| self.logs.set_frontier(window, frontier));
+    }
+
+    pub(crate) fn on_freeze(&mut self) {
+        self.frozen += 1;
+    }
+
+    pub(crate) fn on_saved(&mut self) {
+        (self.saved, self.kept) = (self.frozen, 0);
+    }
+
+    /// Returns whether more than `room` scopes have come since the last eviction.
+    pub(crate) fn is_crowded(&self, room: u64) -> bool {
+        self.cached.len().saturating_sub(self.kept) as u64 > room
+    }
+
+    /// Forgets the saved scopes that are neither needed nor in a head. With `head`, it first shortens each head to that.
+    pub(crate) fn evict(&mut self, head: Option<usize>, needs: &KeyNeeds) {
+        for window in Vec::from_iter(self.logs.windows()) {
+            if let Some(head) = head {
+                self.logs.shorten(window, head.max(needs.heads.get(&window).copied().unwrap_or(0)));
+            }
+        }
+        self.cached.retain(|scope, Cached { key, save }| {
+            let is_in_head = key.is_some_and(|key| self.logs.is_in_head(key.window, key.place()));
+            let stays = is_in_head || *save > self.saved || needs.scopes.contains(scope);
+            if let Some(key) = key.filter(|_| !stays) {
+                self.logs.remove(key.window, key.place());
+            }
+            stays
+        });
+        // Under a steady load, as many come again.
+        self.cached.shrink_to(self.cached.capacity() / 4);
+        self.kept = self.cached.len();
+    }
 }
 
 #[cfg(test)]
@@ -170,22 +295,14 @@ mod tests {
         (u128::from(mix(number)) << 64 | u128::from(mix(!number))).to_le_bytes()
     }
 
-    fn bytes(keys: &KeyBindings) -> usize {
-        keys.logs.bytes() + keys.index.iter().map(HashTable::allocation_size).sum::<usize>()
-    }
-
     #[test]
-    fn a_key_takes_less_than_50_bytes_until_it_expires() {
-        const COUNT: u64 = 60_000;
+    fn an_entry_frees_the_oldest_4_096_keys() {
         let mut keys = KeyBindings::default();
-        for task in 0..COUNT {
+        for task in 0..5_000 {
             keys.bind(scope(task), Binding { task, body: [0; 16], since: LeaseTime(task) }, None);
         }
-        assert!(bytes(&keys) < 50 * COUNT as usize, "{} bytes", bytes(&keys));
-        let freed = keys.tidy(LeaseTime(COUNT), Millis(1));
-        assert!(freed.into_iter().eq(0..TIDIED_PER_ENTRY as u64), "an entry frees the oldest keys");
-        while !keys.tidy(LeaseTime(COUNT), Millis(1)).is_empty() {}
-        assert!(bytes(&keys) < 4_096, "{} bytes", bytes(&keys));
+        assert!(keys.tidy(LeaseTime(5_000), Millis(1)).into_iter().eq(0..4_096));
+        assert!(keys.tidy(LeaseTime(5_000), Millis(1)).into_iter().eq(4_096..5_000));
     }
 
     /// Goal: keys are found, replaced and freed as in a plain map, and expire in the order that all releases use.
@@ -197,11 +314,10 @@ mod tests {
         let mut now = LeaseTime(0);
         for task in 0..20_000 {
             let random = |salt: u64, end: u64| mix(task * 8 + salt) % end;
-            // Some steps are longer than the times in a page can differ.
             now = now + Millis(if random(0, 5_000) == 0 { 1 << 33 } else { random(1, 2) });
             let scope = scope(random(2, 3_000));
             let known =
-                plain.get(&scope).map(|(binding, own)| binding.of(scope, own.filter(|_| binding.since != UNTIL_ENDED)));
+                plain.get(&scope).map(|(binding, own)| binding.within(own.filter(|_| binding.since != UNTIL_ENDED)));
             assert_eq!(keys.get(&scope), known);
             if let Some(known) = known.filter(|_| random(3, 4) == 0) {
                 assert!(!keys.unbind(&scope, task) && keys.unbind(&scope, known.task));
@@ -221,8 +337,8 @@ mod tests {
                     })
                     .collect();
                 order.sort_unstable();
-                assert_eq!(keys.next_end(GENERAL), order.iter().map(|(_, end, ..)| *end).min());
-                assert_eq!(keys.oldest_task(), order.iter().map(|(_, _, task, _)| *task).min());
+                assert_eq!(keys.logs().next_end(GENERAL), order.iter().map(|(_, end, ..)| *end).min());
+                assert_eq!(keys.logs().oldest_task(), order.iter().map(|(_, _, task, _)| *task).min());
                 order.retain(|(_, end, ..)| *end <= now);
                 let expired = order.iter().filter_map(|(.., scope)| plain.remove(scope));
                 assert_eq!(keys.tidy(now, GENERAL), expired.map(|(binding, _)| binding.task).collect::<Vec<_>>());

@@ -1,103 +1,84 @@
-//! The idempotency keys that have a window, in the order in which they expire.
+//! The idempotency keys in memory that have a window, in the order in which they expire.
 //!
-//! Keys with the same window expire in the order in which they were bound, so each window has a log. A log consists of
-//! pages, which never move and are freed one by one. A key takes 36 bytes.
-//!
-//! The first key of a log is never a removed one, so that a restored replica sees the same first keys as the others.
+//! Keys with the same window expire in the order in which they were bound, so each window has a *log*. A log can
+//! continue in the checkpoint. Memory then has its *head*, up to a *frontier*, which always includes its first key.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use base::{LeaseTime, Millis};
 
-/// Maximum number of keys in a page.
-const PAGE_KEYS: u32 = 1_024;
+/// Maximum number of expired keys that an entry removes.
+const TIDIED_PER_ENTRY: usize = 4_096;
 
-/// The task of a key that was removed before its turn.
-const REMOVED: u64 = u64::MAX;
+/// The digest of a tenant, a queue and a key.
+pub(crate) type KeyScope = [u8; 16];
 
 /// The window of a queue, if it has one of its own.
 pub(crate) type OwnWindow = Option<Millis>;
 
-/// The location of a key: the number of its page, times [`PAGE_KEYS`], plus its offset.
-#[derive(Clone, Copy)]
-pub(crate) struct KeyPlace(u32);
-
-/// A key and its task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BoundKey {
-    pub(crate) scope: [u8; 16],
-    /// The key of the first task.
-    pub(crate) task: u64,
-    /// The first half of the request's digest. It only decides between two answers, of which neither changes the state.
-    pub(crate) body: [u8; 8],
-    /// The time of the binding.
-    pub(crate) since: LeaseTime,
-    /// The window of its queue at that time.
-    pub(crate) window: OwnWindow,
-}
-
-impl BoundKey {
-    /// Returns when the key expires. `general` is the window of the settings.
-    pub(crate) fn end(&self, general: Millis) -> LeaseTime {
-        self.since + self.window.unwrap_or(general)
-    }
-}
+/// The rank of a key in its log: the time of the binding, and the task.
+pub(crate) type KeyPlace = (LeaseTime, u64);
 
 /// The logs of all windows.
 #[derive(Default)]
 pub(crate) struct KeyLogs {
+    /// None is empty.
     logs: BTreeMap<OwnWindow, Log>,
-    pages: Vec<Page>,
-    free_pages: Vec<u32>,
+    /// The frontiers of the logs that continue in the checkpoint.
+    frontiers: BTreeMap<OwnWindow, KeyPlace>,
     /// (end, task, window) for the first key of each log with an own window.
     ends: BTreeSet<(LeaseTime, u64, Millis)>,
     /// The task of the first key of each log.
     first_tasks: BTreeSet<u64>,
 }
 
-#[derive(Default)]
-struct Log {
-    pages: VecDeque<u32>,
-    /// The offset of the first key in the first page.
-    head: u32,
-}
-
-#[derive(Default)]
-struct Page {
-    window: OwnWindow,
-    /// The time of its first key.
-    since: LeaseTime,
-    keys: Vec<PackedKey>,
-}
-
-#[derive(Clone, Copy)]
-#[repr(C, packed(4))]
-struct PackedKey {
-    scope: [u8; 16],
-    task: u64,
-    body: [u8; 8],
-    /// Milliseconds after the time of the page.
-    later: u32,
-}
-
-const _: () = assert!(size_of::<PackedKey>() == 36);
+type Log = BTreeMap<KeyPlace, KeyScope>;
 
 impl KeyLogs {
-    pub(crate) fn get(&self, KeyPlace(place): KeyPlace) -> BoundKey {
-        let page = &self.pages[(place / PAGE_KEYS) as usize];
-        let PackedKey { scope, task, body, later } = page.keys[(place % PAGE_KEYS) as usize];
-        BoundKey { scope, task, body, since: page.since + Millis(later.into()), window: page.window }
+    pub(crate) fn windows(&self) -> impl ExactSizeIterator<Item = OwnWindow> {
+        self.logs.keys().copied()
     }
 
-    /// Returns the oldest key with this window.
-    pub(crate) fn first(&self, window: OwnWindow) -> Option<BoundKey> {
-        let log = self.logs.get(&window)?;
-        Some(self.get(KeyPlace(log.pages.front()? * PAGE_KEYS + log.head)))
+    pub(crate) fn frontiers(&self) -> &BTreeMap<OwnWindow, KeyPlace> {
+        &self.frontiers
     }
 
-    /// Returns the earliest end of a key with an own window, and that window.
-    pub(crate) fn next_own_end(&self) -> Option<(LeaseTime, Millis)> {
-        self.ends.first().map(|(end, _, window)| (*end, *window))
+    /// Moves the frontier of a log. `None`: memory has all its keys.
+    pub(crate) fn set_frontier(&mut self, window: OwnWindow, frontier: Option<KeyPlace>) {
+        match frontier {
+            Some(frontier) => self.frontiers.insert(window, frontier),
+            None => self.frontiers.remove(&window),
+        };
+    }
+
+    /// Shortens the head of a log to `length` keys, at least 1, so that the others can leave.
+    pub(crate) fn shorten(&mut self, window: OwnWindow, length: usize) {
+        let mut rest = self.head(window, None).skip(length - 1).map(|(place, _)| place);
+        let (last, next) = (rest.next(), rest.next());
+        drop(rest);
+        self.frontiers.extend(next.and(last).map(|last| (window, last)));
+    }
+
+    pub(crate) fn is_in_head(&self, window: OwnWindow, place: KeyPlace) -> bool {
+        self.frontiers.get(&window).is_none_or(|frontier| place <= *frontier)
+    }
+
+    /// Returns the keys in the head of a log, or those after one of them.
+    pub(crate) fn head(
+        &self,
+        window: OwnWindow,
+        after: Option<KeyPlace>,
+    ) -> impl Iterator<Item = (KeyPlace, KeyScope)> {
+        let range =
+            (after.map_or(Unbounded, Excluded), self.frontiers.get(&window).map_or(Unbounded, |last| Included(*last)));
+        self.logs.get(&window).into_iter().flat_map(move |log| log.range(range)).map(|(place, scope)| (*place, *scope))
+    }
+
+    /// Returns when the next key expires. `general` is the window of the settings.
+    pub(crate) fn next_end(&self, general: Millis) -> Option<LeaseTime> {
+        let of_general = self.first(None).map(|(since, _)| since + general);
+        of_general.into_iter().chain(self.ends.first().map(|(end, ..)| *end)).min()
     }
 
     /// Returns the oldest task that has a key.
@@ -105,81 +86,66 @@ impl KeyLogs {
         self.first_tasks.first().copied()
     }
 
-    /// Appends a key whose task is the newest one.
-    pub(crate) fn push(&mut self, key: BoundKey) -> KeyPlace {
-        let window = key.window;
-        let last = self.logs.get(&window).and_then(|log| log.pages.back().copied());
-        let fitting = last.and_then(|number| Some((number, self.pages[number as usize].room_at(key.since)?)));
-        let (number, later) = fitting.unwrap_or_else(|| (self.add_page(window, key.since), 0));
-        let keys = &mut self.pages[number as usize].keys;
-        let place = KeyPlace(number * PAGE_KEYS + keys.len() as u32);
-        keys.push(PackedKey { scope: key.scope, task: key.task, body: key.body, later });
-        if last.is_none() {
-            self.note_first(window);
+    /// Returns the keys in the heads that an entry frees. All replicas must free the same ones: first those with the
+    /// general window, then the others by their end.
+    pub(crate) fn expired(&self, now: LeaseTime, general: Millis) -> Vec<KeyScope> {
+        if self.next_end(general).is_none_or(|end| now < end) {
+            return Vec::new();
         }
-        place
-    }
-
-    /// Removes a key. Its memory is freed when the keys before it are gone.
-    pub(crate) fn remove(&mut self, place: KeyPlace) {
-        let BoundKey { task, since, .. } = self.get(place);
-        let page = &mut self.pages[(place.0 / PAGE_KEYS) as usize];
-        page.keys[(place.0 % PAGE_KEYS) as usize].task = REMOVED;
-        let window = page.window;
-        if self.first_tasks.remove(&task) {
-            if let Some(window) = window {
-                self.ends.remove(&(since + window, task, window));
-            }
-            self.skip_removed(window);
-            self.note_first(window);
-        }
-    }
-
-    fn add_page(&mut self, window: OwnWindow, since: LeaseTime) -> u32 {
-        let number = self.free_pages.pop().unwrap_or_else(|| {
-            assert!(self.pages.len() <= (u32::MAX / PAGE_KEYS) as usize, "a shard has fewer than 2^32 keys");
-            self.pages.push(Page::default());
-            self.pages.len() as u32 - 1
+        let of_general = self.head(None, None).take_while(|((since, _), _)| *since + general <= now);
+        let due = self.ends.iter().take_while(|(end, ..)| *end <= now).take(TIDIED_PER_ENTRY);
+        let next_of = |window: Millis, after| {
+            let (place, scope) = self.head(Some(window), after).next()?;
+            Some((place.0 + window, place.1, window, place, scope)).filter(|(end, ..)| *end <= now)
+        };
+        let mut next: BTreeSet<_> = due.filter_map(|(.., window)| next_of(*window, None)).collect();
+        let others = std::iter::from_fn(|| {
+            let (.., window, place, scope) = next.pop_first()?;
+            next.extend(next_of(window, Some(place)));
+            Some(scope)
         });
-        self.pages[number as usize] = Page { window, since, keys: Vec::new() };
-        self.logs.entry(window).or_default().pages.push_back(number);
-        number
+        of_general.map(|(_, scope)| scope).chain(others).take(TIDIED_PER_ENTRY).collect()
     }
 
-    /// Advances a log to its first key that is not removed, and frees the pages before it.
-    fn skip_removed(&mut self, window: OwnWindow) {
-        let log = self.logs.get_mut(&window).expect("a key is in the log of its window");
-        while let Some(&number) = log.pages.front() {
-            let page = &mut self.pages[number as usize];
-            if let Some(skipped) = page.keys[log.head as usize..].iter().position(|key| { key.task } != REMOVED) {
-                log.head += skipped as u32;
-                return;
-            }
-            *page = Page::default();
-            self.free_pages.push(number);
-            log.pages.pop_front();
-            log.head = 0;
+    pub(crate) fn insert(&mut self, window: OwnWindow, place: KeyPlace, scope: KeyScope) {
+        let before = self.first(window);
+        self.logs.entry(window).or_default().insert(place, scope);
+        if before.is_none_or(|first| place < first) {
+            self.follow_first(window, before);
         }
-        self.logs.remove(&window);
     }
 
-    fn note_first(&mut self, window: OwnWindow) {
-        let Some(first) = self.first(window) else { return };
-        self.first_tasks.insert(first.task);
-        self.ends.extend(window.map(|window| (first.since + window, first.task, window)));
+    pub(crate) fn remove(&mut self, window: OwnWindow, place: KeyPlace) {
+        let before = self.first(window);
+        let log = self.logs.get_mut(&window).expect("a key is in the log of its window");
+        log.remove(&place);
+        if log.is_empty() {
+            self.logs.remove(&window);
+        }
+        if before == Some(place) {
+            let has_head = self.first(window).is_some_and(|first| self.is_in_head(window, first));
+            assert!(
+                has_head || !self.frontiers.contains_key(&window),
+                "an entry was prepared, so it leaves each head a key"
+            );
+            self.follow_first(window, before);
+        }
     }
 
-    /// Returns the memory of the pages, in bytes.
-    #[cfg(test)]
-    pub(crate) fn bytes(&self) -> usize {
-        self.pages.iter().map(|page| size_of::<Page>() + page.keys.capacity() * size_of::<PackedKey>()).sum()
+    fn first(&self, window: OwnWindow) -> Option<KeyPlace> {
+        self.logs.get(&window)?.first_key_value().map(|(place, _)| *place)
     }
-}
 
-impl Page {
-    /// Returns [`PackedKey::later`] for a key that is bound at `since`, if the page can hold it.
-    fn room_at(&self, since: LeaseTime) -> Option<u32> {
-        let later = u32::try_from(since.0.checked_sub(self.since.0)?).ok()?;
-        (self.keys.len() < PAGE_KEYS as usize).then_some(later)
+    /// Updates the indexes of first keys. `before` was the first one of this log.
+    fn follow_first(&mut self, window: OwnWindow, before: Option<KeyPlace>) {
+        let end = |(since, task): KeyPlace| window.map(|window| (since + window, task, window));
+        if let Some(before) = before {
+            self.first_tasks.remove(&before.1);
+            end(before).inspect(|end| _ = self.ends.remove(end));
+        }
+        if let Some(first) = self.first(window) {
+            self.first_tasks.insert(first.1);
+            self.ends.extend(end(first));
+        }
     }
 }

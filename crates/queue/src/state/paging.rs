@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::ScheduleTime;
 use base::map::IdMap;
 
+use crate::state::bindings::KeyNeeds;
 use crate::state::counts::Counts;
+use crate::state::key_logs::KeyScope;
 use crate::state::task::Task;
 use crate::state::window::{Position, Sequence};
 
@@ -54,6 +56,9 @@ pub(crate) struct Paging {
     /// The sequences for which the next entry has waited.
     pub(crate) awaited: BTreeSet<Sequence>,
     pub(crate) wants_expiries: bool,
+    /// The idempotency keys that the waiting entry and the waiting queries need, and those of tasks that were claimed.
+    pub(crate) keys: KeyNeeds,
+    pub(crate) keys_ahead: Vec<KeyScope>,
     /// The schedule clock of the entry that waits.
     pub(crate) horizon: Option<ScheduleTime>,
     pub(crate) is_fetching: bool,

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::vec::IntoIter;
 
-use base::Millis;
 use base::rows::{Changes, TableId};
 
-use crate::state::bindings::Binding;
+use crate::state::bindings::KeyRow;
 use crate::state::dirty::SaveState;
 use crate::state::ledger::UsageRow;
 use crate::types::admission::TASK_BYTES;
@@ -24,7 +23,7 @@ pub(crate) struct PendingRows {
     /// Ended tasks.
     pub(crate) ended: Vec<u64>,
     /// New idempotency keys, with the window of their queue if it has one of its own.
-    pub(crate) keys: Vec<([u8; 16], Binding, Option<Millis>)>,
+    pub(crate) keys: Vec<KeyRow>,
     pub(crate) freed_keys: Vec<u64>,
     /// Redriven tasks that hold their key again, although `freed_keys` may list them.
     pub(crate) rebound_keys: BTreeSet<u64>,
@@ -50,6 +49,11 @@ impl PendingRows {
         self.disk_bytes += 2 * (TASK_BYTES + bytes as u64);
     }
 
+    /// Counts changes of keys in a large index, in which each has a page of its own.
+    pub(crate) fn count_keys(&mut self, keys: usize) {
+        self.disk_bytes += keys as u64 * PAGE_BYTES;
+    }
+
     /// Counts a change among the stored rows. It can be the only one in its page of a table, and of an index.
     pub(crate) fn count_update(&mut self) {
         self.disk_bytes += 2 * PAGE_BYTES;
@@ -62,7 +66,7 @@ pub(crate) struct FrozenRows {
     pub(crate) ended: IntoIter<u64>,
     pub(crate) removed: IntoIter<(u64, SaveState)>,
     pub(crate) dirty: IntoIter<u64>,
-    pub(crate) keys: IntoIter<([u8; 16], Binding, Option<Millis>)>,
+    pub(crate) keys: IntoIter<KeyRow>,
     pub(crate) freed_keys: IntoIter<u64>,
     pub(crate) queues: IntoIter<u32>,
     pub(crate) tenants: IntoIter<u32>,

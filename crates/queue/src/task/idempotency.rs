@@ -2,8 +2,8 @@
 
 use base::{LeaseTime, Millis, ScheduleTime};
 
-use crate::state::bindings::{Binding, UNTIL_ENDED, first_half};
-use crate::state::key_logs::BoundKey;
+use crate::state::bindings::{Binding, BoundKey, UNTIL_ENDED, first_half};
+use crate::state::key_logs::KeyScope;
 use crate::state::packed::Field;
 use crate::state::task::{Slot, Task};
 use crate::task::store::TaskStore;
@@ -55,9 +55,29 @@ impl TaskStore {
         Some(self.clocks.schedule + (end - self.clocks.lease))
     }
 
-    /// Returns the task of a key, whatever its window.
+    /// Returns the task of a key that is in memory, whatever its window.
     pub(crate) fn bound_task(&self, scope: &[u8; 16]) -> Option<TaskKey> {
-        self.bindings.get(scope).map(|bound| TaskKey(bound.task))
+        self.knows_key(scope).then(|| self.bindings.get(scope))?.map(|bound| TaskKey(bound.task))
+    }
+
+    /// Returns the scope in which a creation looks for an earlier task.
+    pub(crate) fn scope_of_creation(&self, create: &Create<'_>) -> Option<KeyScope> {
+        match create.key? {
+            CreationKey::Ordinary(key) => Some(key.scope),
+            CreationKey::Session { key, .. } => {
+                self.has_keys_before_sessions().then(|| scope_digest(create.tenant, create.command, &key.to_string()))
+            }
+        }
+    }
+
+    /// Returns whether memory shows if a creation is a repeat.
+    pub(crate) fn knows_key_of(&self, create: &Create<'_>) -> bool {
+        !self.has_paged_keys() || self.scope_of_creation(create).is_none_or(|scope| self.knows_key(&scope))
+    }
+
+    pub(super) fn scope_of_task(&self, task: &Task) -> Option<KeyScope> {
+        let queue = self.tasks.queue(task.queue);
+        Some(scope_digest(&queue.tenant, &queue.command, task.text(Field::IdempotencyKey)?))
     }
 
     /// Returns whether an earlier creation decides the outcome of this one.
@@ -101,6 +121,7 @@ impl TaskStore {
     /// Removes expired keys and sessions.
     pub(super) fn tidy_keys(&mut self) {
         let freed = self.bindings.tidy(self.clocks.lease, self.policy.idempotency_window);
+        self.count_key_changes(freed.len());
         self.saves.freed_keys.extend(freed);
         self.sessions.tidy(self.clocks.lease);
     }
@@ -108,7 +129,7 @@ impl TaskStore {
     /// Returns when expired keys or sessions need an entry. Without it, a node that refuses new tasks for lack of
     /// memory would never free them.
     pub(super) fn next_key_tidying(&self) -> Option<LeaseTime> {
-        let ends = [self.bindings.next_end(self.policy.idempotency_window), self.sessions.next_end()];
+        let ends = [self.bindings.logs().next_end(self.policy.idempotency_window), self.sessions.next_end()];
         ends.into_iter().flatten().min()?.0.checked_next_multiple_of(TIDY_INTERVAL.0).map(LeaseTime)
     }
 
@@ -120,6 +141,13 @@ impl TaskStore {
         let window = self.own_window(queue);
         self.saves.freed_keys.extend(self.bindings.bind(scope, binding, window));
         self.saves.keys.push((scope, binding, window));
+        self.count_key_changes(1);
+    }
+
+    fn count_key_changes(&mut self, keys: usize) {
+        if self.has_many_keys() {
+            self.saves.count_keys(keys);
+        }
     }
 
     /// Returns the effect of an ordinary key on a creation.
@@ -165,10 +193,8 @@ impl TaskStore {
     /// Frees the idempotency key of a task that leaves memory, if it is bound until then.
     pub(crate) fn release_key(&mut self, task: &Task) {
         if task.has(Field::IdempotencyMode) {
-            let queue = self.tasks.queue(task.queue);
-            let scope =
-                scope_digest(&queue.tenant, &queue.command, task.text(Field::IdempotencyKey).unwrap_or_default());
-            self.free_key(task.key, Some(scope));
+            let scope = self.scope_of_task(task).filter(|scope| self.bindings.lasts_for(scope, task.key));
+            self.free_key(task.key, scope);
         }
     }
 
@@ -177,6 +203,7 @@ impl TaskStore {
         if scope.is_some_and(|scope| self.bindings.unbind(&scope, task)) {
             self.saves.freed_keys.push(task);
             self.saves.rebound_keys.remove(&task);
+            self.count_key_changes(1);
         }
     }
 }

@@ -130,6 +130,9 @@ impl TaskStore {
     pub(crate) fn become_leased(&mut self, selection: &Selection, lease: Lease) -> Slot {
         self.start_in_lane(self.first_of(selection));
         let slot = self.pop_ready(selection);
+        if self.has_paged_keys() {
+            self.expect_key(self.scope_of_task(self.tasks.get(slot)));
+        }
         self.change(slot);
         let task = self.tasks.slab.get_mut(slot);
         task.attempts += 1;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::codec::{Malformed, Reader};
 use base::machine::ShardInfo;
 use base::rows::{Changes, Row, RowReader, RowSource, Unreadable, Value};
-use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime};
+use base::{Incarnation, Index, ScheduleTime};
 
 use crate::format::backlog::{Backlog, QueueSums};
 use crate::format::record::{self, RecordPlace};
@@ -80,15 +80,8 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         return Err(Unreadable(format!("table live holds {found} tasks and should hold {live_tasks}")));
     }
     // The rows come in the order of their tasks, which is the order in which the keys were bound.
-    rows.for_each(KEYS, &mut |_, key, row| {
-        let mut row = row.reader();
-        let scope = row.maybe_array()?.ok_or(Malformed)?;
-        let body = row.maybe_array()?.ok_or(Malformed)?;
-        let task = u64::try_from(key).map_err(|_| Malformed)?;
-        let binding = Binding { task, body, since: LeaseTime(row.number()?) };
-        store.bindings.bind(scope, binding, row.added_number()?.map(Millis));
-        Ok(())
-    })?;
+    let keeps_all = rows.lookup_for(&[]).is_none();
+    rows.for_each(KEYS, &mut |_, key, row| Binding::read(key, row).map(|row| store.bindings.restore(row, keeps_all)))?;
     rows.for_each(SESSIONS, &mut |_, key, row| store.sessions.restore(key as u64, &mut row.reader()))?;
     rows.for_each(SLICES, &mut |_, key, row| {
         store.ended.slices.push(Slice::read(key, row)?);
@@ -151,7 +144,7 @@ fn restore_ended(store: &mut TaskStore, dead: &[(u32, u32, u64)], rows: &mut dyn
         let place = RecordPlace { table: tables.get(&slice).copied().unwrap_or(COMPLETED), slice };
         store.ended.ledger.restore(place, key as u64, &mut row.reader())
     })?;
-    if store.paging_head.is_some_and(|head| store.ended.count() > u64::from(head)) && rows.lookup().is_some() {
+    if store.paging_head.is_some_and(|head| store.ended.count() > u64::from(head)) && rows.lookup_for(&[]).is_some() {
         dead.iter().for_each(|(queue, slice, count)| store.count_dead(*queue, *slice, *count));
     } else {
         for (slice, _) in tables.iter().filter(|(_, table)| **table != COMPLETED) {
@@ -284,7 +277,7 @@ fn restore_live(
     rows: &mut dyn RowSource,
 ) -> Result<(), Unreadable> {
     let mut unsorted = Unsorted::default();
-    if let Some(lookup) = rows.lookup().filter(|_| !backlogs.is_empty()) {
+    if let Some(lookup) = rows.lookup_for(&[LIVE]).filter(|_| !backlogs.is_empty()) {
         store
             .restore_residents(lookup, &backlogs, |store, key, row, admit| unsorted.restore(store, key, row, admit))?;
     } else {

@@ -7,6 +7,7 @@ use base::rows::{Changes, Value};
 
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::{ARTIFACTS, EPOCHS, KEYS, LIVE, PAYLOADS, SLICES, USAGE};
+use crate::state::bindings::{Binding, KEY_BYTES};
 use crate::state::saves::FrozenRows;
 use crate::task::store::TaskStore;
 use crate::types::task::Payload;
@@ -63,6 +64,8 @@ impl TaskStore {
         let memory = self.ended.recent_bytes + self.ended.recent.len() * UNSAVED_BYTES;
         let is_paging = self.tasks.paged.tasks > 0 || self.is_crowded();
         let memory = memory as u64 + if is_paging { self.saves.live_bytes } else { 0 };
+        let keys = if self.has_many_keys() { self.saves.keys.len() + self.saves.freed_keys.len() } else { 0 };
+        let memory = memory + keys as u64 * KEY_BYTES;
         self.saves.disk_bytes > self.save_max.disk / part || memory > self.save_max.memory / part
     }
 
@@ -97,6 +100,7 @@ impl TaskStore {
         self.saves.live_bytes = 0;
         self.saves.number = self.saves.number.wrapping_add(1);
         self.paging.on_freeze();
+        self.bindings.on_freeze();
         self.saves.outdating = std::mem::take(&mut self.saves.outdated);
         self.delete_queue_rows(frozen.queues.as_slice(), &mut frozen.ready);
         self.delete_tenant_rows(frozen.tenants.as_slice(), &mut frozen.ready);
@@ -155,14 +159,9 @@ impl TaskStore {
         changes.append(payloads);
         // The deletions follow, and name only keys that were free at the freeze.
         while part.has_room(&[changes])
-            && let Some((scope, binding, window)) = frozen.keys.next()
+            && let Some(key) = frozen.keys.next()
         {
-            changes.put(KEYS, 0, binding.task as i64, |row| {
-                row.value(Value::Blob(&scope));
-                row.value(Value::Blob(&binding.body));
-                row.number(binding.since.0);
-                row.added_number(window.map(|window| window.0));
-            });
+            changes.put(KEYS, 0, key.1.task as i64, |row| Binding::put(&key, row));
         }
         while part.has_room(&[changes])
             && let Some(key) = frozen.freed_keys.next()
@@ -206,6 +205,7 @@ impl TaskStore {
         let frozen = self.saves.frozen.take().expect("a save is in progress");
         self.saves.dropping.clear();
         self.paging.on_saved();
+        self.bindings.on_saved();
         self.age_sweep();
         let evicted = self.evict_payloads(&frozen.payloads);
         let outdated = std::mem::take(&mut self.saves.outdating);

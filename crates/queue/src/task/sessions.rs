@@ -46,17 +46,21 @@ impl TaskStore {
 
     /// Returns the effect of an ordinary key with the same text that was bound before the first session.
     fn find_earlier_binding(&self, queue: u32, create: &Create<'_>, key: &SessionKey) -> Duplicate {
-        let first_session_task = self.first_session_task.unwrap_or(u64::MAX);
-        // This avoids the digests as soon as those keys have expired.
-        if self.bindings.oldest_task().is_none_or(|oldest| oldest >= first_session_task) {
+        if !self.has_keys_before_sessions() {
             return Duplicate::None;
         }
+        let first_session_task = self.first_session_task.unwrap_or(u64::MAX);
         let text = key.to_string();
         let ordinary = create.ordinary_key(&text);
         match self.binding(queue, &ordinary.scope) {
             Some(bound) if bound.task < first_session_task => self.find_bound(queue, &ordinary, None),
             _ => Duplicate::None,
         }
+    }
+
+    /// Returns whether a key from before the first session is still bound. If not, a session key needs no digests.
+    pub(super) fn has_keys_before_sessions(&self) -> bool {
+        self.bindings.logs().oldest_task().is_some_and(|oldest| oldest < self.first_session_task.unwrap_or(u64::MAX))
     }
 
     /// See [`crate::Op::ForgetSessions`].

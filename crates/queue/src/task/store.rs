@@ -198,8 +198,9 @@ impl TaskStore {
         self.cache.bytes
     }
 
-    pub(crate) fn key_count(&self) -> usize {
-        self.bindings.count()
+    /// Returns the number of idempotency keys, and of those in memory.
+    pub(crate) fn key_counts(&self) -> (u64, u64) {
+        (self.bindings.count(), self.bindings.resident())
     }
 
     pub(crate) fn ids(&self) -> &TaskIds {

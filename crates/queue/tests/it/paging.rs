@@ -4,6 +4,7 @@
 //! fall between the entries at random. `CODEQ_PAGING_CASES` sets the number of seeds, and `CODEQ_MODEL_SEED` the first.
 
 mod examples;
+mod idempotency;
 mod keys;
 pub(crate) mod member;
 mod workload;
@@ -15,6 +16,7 @@ use base::machine::{Admission, StateMachine};
 use base::rng::SplitMix;
 use base::rows::{Changes, RowSource};
 use base::{Millis, ScheduleTime};
+use queue::op::Create;
 use queue::outcome::OwnedCredential;
 use queue::{Answer, Op, Outcome, Payload, Query, QueueMachine, TaskView, codec};
 
@@ -130,7 +132,11 @@ impl<'a> Pair<'a> {
                     Admission::Nothing(outcome) | Admission::Refuse(outcome) => Some((outcome, keys)),
                 }
             });
-            assert_eq!(plain, paged, "admission of {op:?}");
+            let is_left_to_apply = paged.is_none() && matches!(op, Op::Create(Create { key: Some(_), .. }));
+            assert!(plain == paged || is_left_to_apply, "admission of {op:?}: {plain:?}, {paged:?}");
+            self.wait(|paged| paged.shard.machine.prepare_refusal(bytes));
+            let [plain, paged] = self.machines().map(|machine| machine.refuse(bytes));
+            assert_eq!(plain, paged, "refusal of {op:?}");
         }
         self.paged.shard.stamps = self.plain.stamps;
         let has_waited = self.wait(|paged| paged.prepare(operations));
@@ -211,6 +217,11 @@ impl<'a> Pair<'a> {
         self.paged.restart();
         self.plain.machine.limit_due(self.due_per_entry);
         self.paged.shard.machine.limit_due(self.due_per_entry);
+        let live_tasks_max = if self.rng.one_in(4) { 10 } else { 0 };
+        self.plain.machine.limit_live_tasks(live_tasks_max);
+        self.paged.shard.machine.limit_live_tasks(live_tasks_max);
+        // With some room, the keys return to memory when they have become few.
+        self.paged.shard.machine.limit_resident(if self.rng.one_in(4) { 4_000 } else { 0 });
         self.seen.partial_starts += u64::from(self.paged.usage().paged_tasks > 0);
         self.compare_rows();
         // A salvage computes the same sums.

@@ -18,7 +18,7 @@ use crate::support::{Shard, claim, lease};
 const START: u64 = 1_767_225_600_000;
 const SETTLED: Outcome = Outcome::Rejected(Rejection::SequenceSettled);
 
-fn key(sequence: u64, floor: u64) -> SessionKey {
+pub(crate) fn key(sequence: u64, floor: u64) -> SessionKey {
     SessionKey { session: [7; 16], sequence, floor }
 }
 

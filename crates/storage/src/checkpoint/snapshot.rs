@@ -295,6 +295,13 @@ impl RowSource for Staged {
         }
     }
 
+    fn lookup_for(&mut self, tables: &[TableId]) -> Option<&mut dyn RowLookup> {
+        match &mut self.content {
+            Content::File(file) => file.lookup_for(tables),
+            Content::Rows(_) => None,
+        }
+    }
+
     fn first_format(&mut self) -> Option<u32> {
         match &mut self.content {
             Content::File(file) => file.first_format(),

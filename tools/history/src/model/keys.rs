@@ -13,8 +13,10 @@ impl<'a> Model<'a> {
         name.clone().map(|name| ((item.tenant, item.command), kind, name))
     }
 
+    /// Whether a task has an idempotency, ordering or fairness key.
     pub(super) fn has_keys(&self, task: u64) -> bool {
-        [Kind::Ordering, Kind::Fairness].into_iter().any(|kind| self.key_of(task, kind).is_some())
+        self.tasks[&task].key.is_some()
+            || [Kind::Ordering, Kind::Fairness].into_iter().any(|kind| self.key_of(task, kind).is_some())
     }
 
     /// Returns the number of delayed and ready tasks with a fairness key.

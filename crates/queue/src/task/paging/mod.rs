@@ -12,6 +12,8 @@
 //! A held task is in no sequence. It leaves its key in its *line*, and only the front of a line stays (`lines`). Leased
 //! tasks, listed tasks with keys and those that have a turn are *pinned*: they stay wherever they are.
 //!
+//! Idempotency keys are paged in the same way (`bindings`).
+//!
 //! Invariants:
 //!
 //! 1. An entry is applied only when all that it can touch is in memory, and each head is longer than what it can take
@@ -21,6 +23,7 @@
 //!    was then paged out for the whole fetch, and the row is current.
 //! 4. Counts and sizes include the tasks that are paged out. The rows of long queues have them for a start (`start`).
 
+pub(crate) mod bindings;
 pub(crate) mod evict;
 pub(crate) mod fetch;
 mod keyed;

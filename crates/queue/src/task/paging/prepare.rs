@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use base::Stamps;
 
+use crate::state::key_logs::KeyScope;
 use crate::state::paging::Scope;
 use crate::state::queue::Queue;
+use crate::state::task::{Stage, Task};
 use crate::state::window::{Order, Sequence, position_of};
 use crate::task::paging::turns::Rounds;
 use crate::task::store::TaskStore;
@@ -20,6 +22,8 @@ pub(super) const ENTRIES_AHEAD: usize = 8;
 #[derive(Default)]
 pub(crate) struct Reach<'a> {
     pub(crate) tasks: Vec<(TaskKey, Scope)>,
+    /// Idempotency keys.
+    pub(crate) keys: Vec<KeyScope>,
     /// The number of tasks that claims ask for, by tenant and queue. `None`: any queue.
     pub(crate) claims: BTreeMap<(&'a str, Option<&'a str>), usize>,
     /// Whether an operation can pause, limit or delete a queue.
@@ -43,6 +47,14 @@ pub(super) struct Course<'a> {
 }
 
 impl Course<'_> {
+    /// Returns the tasks in memory that can end, except expired ones without any key.
+    pub(super) fn ending<'s>(&self, store: &'s TaskStore) -> impl Iterator<Item = &'s Task> {
+        let (due, named) = self.leaving.split_at(self.leaving.len() - self.reach.tasks.len());
+        let task = |key: &u64| Some(store.tasks.get(store.tasks.find(*key)?));
+        let can_end = |task: &&Task| !matches!(task.stage, Stage::Delayed(_)) || task.has_expired(self.now.schedule);
+        due.iter().filter_map(task).filter(can_end).chain(named.iter().filter_map(task))
+    }
+
     /// Returns how many tasks its claims can remove from a queue.
     pub(super) fn claims(&self, queue: &Queue) -> usize {
         self.asked(queue, None) + self.out_of_turn(queue)
@@ -71,9 +83,10 @@ impl TaskStore {
 
     /// Returns whether a query can be answered.
     pub(crate) fn prepare_query(&mut self, reach: &Reach<'_>) -> bool {
-        let is_ready = self.knows_all(reach);
+        let is_ready = self.knows_all(reach) && reach.keys.iter().all(|scope| self.knows_key(scope));
         if !is_ready {
             self.name(reach);
+            self.name_keys(&reach.keys);
         }
         is_ready
     }
@@ -86,7 +99,12 @@ impl TaskStore {
         let course = self.course(now, reach);
         let has_heads = self.prepare_heads(&self.taken(&course));
         let has_others = has_heads && self.has_expired(now, self.due_limit()) && self.knows_all(reach);
-        let is_ready = self.prepare_lines(&course, has_others);
+        let has_keys = self.prepare_keys(&course, has_others);
+        let is_ready = self.prepare_lines(&course, has_keys);
+        if has_keys && !is_ready {
+            // Its keys must stay while it waits.
+            self.prepare_keys(&course, false);
+        }
         self.paging.horizon = Some(now.schedule);
         if !is_ready {
             self.name(reach);

@@ -20,6 +20,7 @@ use queue::webhooks::{CallbackEnd, CallbackOp, CallbacksOf, Resend, ending_of};
 use queue::{Answer, Op, Outcome, Payload, Policy, Query, State, TaskId, TaskView, record};
 
 use super::member::{claim, encoded};
+use crate::sessions::key as session_key;
 use crate::support::Shard;
 
 const WAITING: &[State] = &[State::Ready, State::Delayed];
@@ -63,6 +64,8 @@ pub(super) struct Workload {
     /// One in these numbers of tasks has an ordering key, and a fairness key.
     key_odds: (u64, u64),
     keys: &'static [&'static str],
+    /// One in the first number of tasks has an idempotency key, of which there are as many as the second.
+    idempotency: (u64, u64),
 }
 
 impl Workload {
@@ -70,7 +73,8 @@ impl Workload {
         let mut rng = SplitMix::new(seed);
         let key_odds = [(12, 12), (12, 1), (1_000, 1), (1, 3), (3, 2)][rng.below(5) as usize];
         let keys = &KEYS[..=rng.below(KEYS.len() as u64) as usize];
-        Workload { rng, tasks: Vec::new(), grants: Vec::new(), batches: Vec::new(), key_odds, keys }
+        let idempotency = [(5, 3), (2, 12), (2, 200)][rng.below(3) as usize];
+        Workload { idempotency, rng, tasks: Vec::new(), grants: Vec::new(), batches: Vec::new(), key_odds, keys }
     }
 
     /// Returns the operations of the next entry. `shard` has all its live tasks in memory.
@@ -124,8 +128,9 @@ impl Workload {
 
     fn creation(&mut self, shard: &Shard) -> Vec<u8> {
         let (tenant, command) = self.queue();
-        let key = self.maybe(5, &["a", "b", "c"]);
-        let modes = [None, Some(IdempotencyMode::UntilEnded), Some(IdempotencyMode::Replace)];
+        let key = self.rng.one_in(self.idempotency.0).then(|| self.rng.below(self.idempotency.1).to_string());
+        let key = key.as_deref();
+        let modes = [None, None, None, Some(IdempotencyMode::UntilEnded), Some(IdempotencyMode::Replace)];
         // The indexes of the checkpoint find options by their text, which labels can imitate.
         let label = self.maybe(6, &["region", "expiresAt", "orderingKey", "fairnessKey"]);
         let options = TaskMetadata {
@@ -147,6 +152,7 @@ impl Workload {
         };
         encoded(&Op::Create(match key {
             Some(key) => create.keyed(key),
+            None if self.rng.one_in(30) => create.in_session(session_key(shard.entry().0, shard.entry().0 / 2)),
             None => create,
         }))
     }
@@ -296,7 +302,8 @@ impl Workload {
         };
         let weights = KEYS.map(|key| self.maybe(3, &[2, 6]).map(|weight| (key.into(), weight)));
         let fairness_weights = weights.into_iter().flatten().collect();
-        let policy = QueuePolicy { limits, fairness_weights, ..QueuePolicy::default() };
+        let idempotency_window = self.maybe(2, &[Millis(3_000), Millis(20_000)]);
+        let policy = QueuePolicy { limits, fairness_weights, idempotency_window, ..QueuePolicy::default() };
         let policy = (!self.rng.one_in(3)).then(|| Arc::new(policy));
         encoded(&match self.rng.below(10) {
             0 => Op::Pause { tenant, command, length: Some(Millis(2_000)), reason: "", by: "ann" },

@@ -15,7 +15,7 @@ impl SqliteCheckpoint {
     /// Builds the missing indexes. SQLite sorts entries that exceed its cache in unnamed files beside the checkpoint.
     pub(super) fn add_indexes(&self) -> rusqlite::Result<()> {
         let SqliteCheckpoint { connection, schema, tables, path, .. } = self;
-        if has_indexes(connection, schema, tables)? {
+        if unindexed(connection, schema, tables)?.is_empty() {
             return Ok(());
         }
         let _alone = TEMPORARY_FOLDER.lock().expect(NEVER_POISONED);
@@ -27,18 +27,19 @@ impl SqliteCheckpoint {
     }
 }
 
-/// Returns whether these tables have all their indexes.
-pub(super) fn has_indexes(
+/// Returns those of the tables that lack an index.
+pub(super) fn unindexed(
     connection: &Connection,
     schema: &Schema,
     tables: &BTreeSet<(TableId, u32)>,
-) -> rusqlite::Result<bool> {
+) -> rusqlite::Result<BTreeSet<TableId>> {
     let mut statement = connection.prepare("SELECT name FROM sqlite_master WHERE type = 'index'")?;
     let found: BTreeSet<String> = statement.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
-    Ok(tables.iter().all(|&(table, slice)| {
+    let lacks_index = |&&(table, slice): &&(TableId, u32)| {
         let table_name = name(schema, table, slice);
-        schema.tables[usize::from(table)].indexes.iter().all(|index| found.contains(&index_name(&table_name, index)))
-    }))
+        schema.tables[usize::from(table)].indexes.iter().any(|index| !found.contains(&index_name(&table_name, index)))
+    };
+    Ok(tables.iter().filter(lacks_index).map(|(table, _)| *table).collect())
 }
 
 /// Creates the missing indexes of a table.

@@ -118,15 +118,15 @@ pub(super) struct FileRows<C> {
     path: PathBuf,
     schema: Schema,
     tables: BTreeSet<(TableId, u32)>,
-    /// False for a snapshot of an earlier release, which gets its indexes when it is installed.
-    pub(super) has_indexes: bool,
+    /// The tables that lack indexes. A snapshot of an earlier release gets them when it is installed.
+    pub(super) unindexed: BTreeSet<TableId>,
     /// The result of the last [`RowLookup::get`].
     row: Option<Vec<u8>>,
 }
 
 impl<C: Borrow<Connection>> FileRows<C> {
     pub(super) fn new(connection: C, path: &Path, schema: Schema, tables: BTreeSet<(TableId, u32)>) -> FileRows<C> {
-        FileRows { connection, path: path.into(), schema, tables, has_indexes: true, row: None }
+        FileRows { connection, path: path.into(), schema, tables, unindexed: BTreeSet::new(), row: None }
     }
 
     fn rows(&self) -> Rows<'_> {
@@ -144,7 +144,11 @@ impl<C: Borrow<Connection>> RowSource for FileRows<C> {
     }
 
     fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
-        if self.has_indexes { Some(self) } else { None }
+        if self.unindexed.is_empty() { Some(self) } else { None }
+    }
+
+    fn lookup_for(&mut self, tables: &[TableId]) -> Option<&mut dyn RowLookup> {
+        if tables.iter().any(|table| self.unindexed.contains(table)) { None } else { Some(self) }
     }
 
     fn first_format(&mut self) -> Option<u32> {

@@ -16,7 +16,7 @@ use rusqlite::Connection;
 use crate::StorageError;
 use crate::checkpoint::snapshot::{Content, Target};
 use crate::checkpoint::sqlite::image::Image;
-use crate::checkpoint::sqlite::indexes::has_indexes;
+use crate::checkpoint::sqlite::indexes::unindexed;
 use crate::checkpoint::sqlite::install::{self, Step};
 use crate::checkpoint::sqlite::lookup::FileRows;
 use crate::checkpoint::sqlite::pin::{Pin, Pins};
@@ -184,9 +184,9 @@ pub(super) fn read_staged(path: Temporary, schema: Schema) -> Result<Staged, Sto
     let tables = check_tables(&connection, &path.0, &schema)?.tables;
     let meta = read_meta(&connection, &path.0)?;
     let meta = meta.ok_or_else(|| StorageError::damaged(&name, None, "the file holds no checkpoint"))?;
-    let has_indexes = has_indexes(&connection, &schema, &tables).map_err(error(&path.0, "read"))?;
+    let unindexed = unindexed(&connection, &schema, &tables).map_err(error(&path.0, "read"))?;
     let mut rows = Box::new(FileRows::new(connection, &path.0, schema, tables));
-    rows.has_indexes = has_indexes;
+    rows.unindexed = unindexed;
     Ok(Staged { meta, content: Content::File(StagedFile { rows, path }) })
 }
 
@@ -216,6 +216,10 @@ impl RowSource for StagedFile {
 
     fn lookup(&mut self) -> Option<&mut dyn RowLookup> {
         self.rows.lookup()
+    }
+
+    fn lookup_for(&mut self, tables: &[TableId]) -> Option<&mut dyn RowLookup> {
+        self.rows.lookup_for(tables)
     }
 
     fn first_format(&mut self) -> Option<u32> {

@@ -9,6 +9,9 @@ pub(super) fn values(index: &Index, of: &str) -> Vec<String> {
 
 /// Returns the value of an [`IndexTerm`].
 fn value(term: &str, of: &str) -> String {
+    if let (term, Some(default)) = IndexTerm::split_default(term) {
+        return format!("ifnull({}, {default})", value(term, of));
+    }
     match IndexTerm::parse(term) {
         IndexTerm::Column(column) => format!("{of}{column}"),
         IndexTerm::Excerpt(excerpt) => text(excerpt, of),
@@ -98,7 +101,8 @@ mod tests {
         let fill = "CREATE TABLE t (key INTEGER PRIMARY KEY, owner TEXT, at INTEGER, options TEXT);
             WITH n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n LIMIT 1500)
             INSERT INTO t SELECT i, 'ann', i / 500, 'at=' || (i / 500) FROM n";
-        let cases: [(&'static [&str], &str); 2] = [(&["owner"], "at"), (&[], "options: number after at=")];
+        let cases: [(&'static [&str], &str); 3] =
+            [(&["owner"], "at"), (&["owner or -1"], "at"), (&[], "options: number after at=")];
         for (group, term) in cases {
             let index = Index { name: "i", group, order: Some(term), present: Some(term) };
             let (columns, only) = (values(&index, "").join(", "), presence(&index, "").unwrap());
