@@ -14,6 +14,9 @@ use crate::random::{between, log_uniform};
 /// The first seed whose run can have values.
 const VALUES_SEED_MIN: u64 = 10_000;
 
+/// The first seed whose run can have floods.
+const FLOODS_SEED_MIN: u64 = 700_000;
+
 /// Defines [`Options`] from a table. A row has the name, the value in a calm run, the value that a seed draws, and the
 /// class of faults that the option belongs to, if any. A drawn value can use the generator, the variables of the block
 /// `before`, and the options above it.
@@ -204,6 +207,8 @@ options! {
     spread: calm 0, drawn 0;
     /// 1: after the upgrade, leaders write values. It also has a generator of its own.
     values: calm 0, drawn 0;
+    /// 1: all tasks have one of three fairness keys. It also has a generator of its own.
+    floods: calm 0, drawn 0;
     /// 1: the upgrade is to version 0.6. It also has a generator of its own.
     rules: calm 1, drawn 0;
     /// Probability that a fetch finds its checkpoint damaged.
@@ -299,6 +304,7 @@ impl Options {
         options.rules = u64::from(!SplitMix::new(mix_all(&[seed, 80])).one_in(4));
         // Lower seeds keep their runs, because CI and the recorded seeds rely on what they reach.
         options.values = u64::from(seed >= VALUES_SEED_MIN && SplitMix::new(mix_all(&[seed, 70])).one_in(2));
+        options.floods = u64::from(seed >= FLOODS_SEED_MIN && SplitMix::new(mix_all(&[seed, 90])).one_in(2));
         Ok(options)
     }
 

@@ -21,13 +21,13 @@ use crate::world::World;
 const KNOWN_MAX: u64 = 400;
 
 /// Draws the rare properties of a task.
-fn rare(rng: &mut SplitMix, is_keyed: bool) -> Option<Arc<TaskMetadata>> {
+fn rare(rng: &mut SplitMix, is_keyed: bool, floods: bool) -> Option<Arc<TaskMetadata>> {
     let mut ms = |most| rng.one_in(8).then(|| Millis(1 + rng.below(most)));
     let base = ms(2_000);
     let expires_in = ms(20_000);
     let timeout = ms(5_000);
-    let mut key = |keys: &[&str]| keys.get(rng.below(12) as usize).map(|key| (*key).into());
-    let (ordering_key, fairness_key) = (key(&["a", "b"]), key(&["a", "b", "c"]));
+    let mut key = |keys: &[&str], among: u64| keys.get(rng.below(among) as usize).map(|key| (*key).into());
+    let (ordering_key, fairness_key) = (key(&["a", "b"], 12), key(&["a", "b", "c"], if floods { 3 } else { 12 }));
     let mode = IdempotencyMode::NAMES.get(rng.below(8) as usize).filter(|_| is_keyed);
     let options = TaskMetadata {
         retry: base.map(|_| OwnBackoff { policy: Some(BackoffPolicy::Linear), base, max: None, keeps_base: false }),
@@ -71,7 +71,7 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
         // Several creations share some of the keys.
         let text = &*format!("k{}", if rng.one_in(10) { rng.below(5) } else { clients.keys + 5 });
         let is_keyed = happens(rng, options.keyed);
-        let options = rare(rng, is_keyed);
+        let options = rare(rng, is_keyed, options.floods > 0);
         let create = Create { tenant, command, priority, payload, schedule, webhook, max_attempts, key: None, options };
         let has_mode = create.options.as_ref().is_some_and(|options| options.idempotency_mode.is_some());
         let create = match is_keyed {

@@ -80,7 +80,7 @@ impl TaskStore {
             return true;
         }
         // The retention of a task depends on its key.
-        let ending = course.ending(self).filter(|_| self.has_adopted).filter_map(|task| self.scope_of_task(task));
+        let ending = course.ending(self).filter_map(|task| self.scope_of_task(task));
         let scopes: Vec<KeyScope> = course.reach.keys.iter().copied().chain(ending).collect();
         let logs = self.bindings.logs();
         let expired = logs.expired(course.now.lease, self.policy.idempotency_window);
