@@ -23,8 +23,8 @@ enum Tasks {
     Waiting,
     /// Each has an idempotency key of the length of a UUID.
     WaitingWithKeys,
-    /// A fairness key keeps them in memory.
-    Resident,
+    /// All have the same fairness key.
+    WaitingInOneLane,
     /// By this workload of `codeq bench`.
     Completed(&'static str),
 }
@@ -48,7 +48,7 @@ pub(super) fn memory(bench: &Bench, earlier: Option<&Path>) -> Result<String> {
     }
     all.push(load(bench, &bench.codeq, "waiting", Tasks::Waiting)?);
     all.push(load(bench, &bench.codeq, "waiting, with keys of 36 bytes", Tasks::WaitingWithKeys)?);
-    all.push(load(bench, &bench.codeq, "waiting, with a fairness key", Tasks::Resident)?);
+    all.push(load(bench, &bench.codeq, "waiting, with a fairness key", Tasks::WaitingInOneLane)?);
     all.push(load(bench, &bench.codeq, "completed", Tasks::Completed("stream"))?);
     all.push(load(bench, &bench.codeq, "completed, by the Rust SDK", Tasks::Completed("sdk"))?);
     std::thread::sleep(bench.duration(SETTLED));
@@ -67,7 +67,7 @@ pub(super) fn memory(bench: &Bench, earlier: Option<&Path>) -> Result<String> {
     Ok(format!(
         "### Memory\n\n\
          Resident memory of one node, above that with a single task, and the size of its SQLite file. Waiting tasks\n\
-         [leave memory](operate/sizing.md#backlog), unless they have a fairness key.\n\n\
+         [leave memory](operate/sizing.md#backlog).\n\n\
          | tasks | number | after the load | at rest | bytes per task, at rest | bytes per task on disk |\n\
          |---|--:|--:|--:|--:|--:|\n{rows}"
     ))
@@ -83,7 +83,7 @@ fn load(bench: &Bench, codeq: &Path, name: &'static str, kind: Tasks) -> Result<
     let tasks = match kind {
         Tasks::Waiting => Bench::fill(&server, bench.many()).map(|()| bench.many()),
         Tasks::WaitingWithKeys => fill_with_keys(&server, bench.many() / 2),
-        Tasks::Resident => {
+        Tasks::WaitingInOneLane => {
             let mut task = Bench::waiting_task();
             task["fairnessKey"] = json!("customer");
             fill(server.addr(), &task, bench.many() / 2).map(|()| bench.many() / 2)

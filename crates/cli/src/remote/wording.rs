@@ -32,7 +32,7 @@ const CONDITIONS: [FieldFlag; 22] = [
 ];
 
 /// Fields of the policy of a queue and of the limits of a tenant, by their whole paths.
-const POLICY: [FieldFlag; 31] = [
+const POLICY: [FieldFlag; 32] = [
     ("priorityTiers", "--priority-tiers", ""),
     ("maxAttempts", "--max-attempts", ""),
     ("deadLetterTopicRef", "--dead-letter-label", ""),

@@ -123,6 +123,28 @@ fn a_repeated_import_keeps_the_order() {
     }
 }
 
+#[test]
+fn a_queue_with_a_limit_is_never_spread() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let file = folder.path().join("tasks.jsonl").display().to_string();
+    let source = MemoryServer::start(&[]);
+    let target = MemoryServer::start(&["--shards", "4", "--spread-queues", "true"]);
+    run(&source, &["queue", "policy", "set", "mail", "--max-in-flight", "2", "--max-pending-per-key", "1"]);
+    source.create("mail", "1", &["--fairness-key", "a"]);
+    fails(&source, &["task", "create", "mail", "2", "--fairness-key", "a"], "queue_full");
+    source.create("print", "1", &[]);
+    run(&source, &["export", &file]);
+
+    let end = target.run(&["import", &file]);
+
+    assert!(end.status == Some(0) && !format!("{end:?}").contains("spread"), "{end:?}");
+    let spread = ["mail", "print"].map(|queue| target.json(&["queue", "get", queue])["spread"] == true);
+    assert_eq!(spread, [false, true]);
+    let limits = &target.json(&["queue", "policy", "get", "mail"])["policy"]["limits"];
+    assert_eq!(*limits, json!({"maxInFlight": 2, "maxPendingPerKey": 1}));
+    [source, target].into_iter().for_each(MemoryServer::stop);
+}
+
 /// Goal: what cannot move stops the export or is reported, and an import refuses an incomplete file as a whole.
 #[test]
 fn nothing_is_dropped_in_silence() {

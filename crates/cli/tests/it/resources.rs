@@ -35,15 +35,15 @@ fn task_of(bytes: u64) -> String {
     json!({"command": "flood", "payload": "x".repeat(bytes as usize)}).to_string()
 }
 
-/// A request with 100 small tasks, which their fairness key keeps in memory. Every second one has an idempotency key
-/// and labels.
+/// A request with 100 small tasks, which stay in memory because each has its own fairness key. Every second one has an
+/// idempotency key and labels.
 fn small_tasks(request: u64) -> String {
     let task = |number: u64| match number % 2 {
-        0 => json!({"command": "flood", "payload": number, "fairnessKey": "all"}),
+        0 => json!({"command": "flood", "payload": number, "fairnessKey": format!("{request}-{number}")}),
         _ => json!({
             "command": "flood",
             "payload": number,
-            "fairnessKey": "all",
+            "fairnessKey": format!("{request}-{number}"),
             "idempotencyKey": format!("key-{request}-{number}"),
             "labels": {"customer": format!("{request:0128}"), "order": format!("{number:0128}")},
         }),

@@ -114,6 +114,42 @@ async fn tasks_on_disk_behave_like_the_others() {
     server.stop().await;
 }
 
+/// Goal: a start leaves the tasks of a fairness key and their idempotency keys on disk, and both keep their effects.
+#[tokio::test]
+async fn keys_on_disk_behave_like_the_others() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let with_budget = |budget| settings_with_budget(directory.path(), budget);
+    let task = |number: u64| json!({"command": "mail", "payload": number, "fairnessKey": "flood", "idempotencyKey": number.to_string()});
+    let set_policy = async |client: &Client, policy: Value| {
+        client.send("PUT", "/v1/codeq/admin/topics/mail", Some(policy.to_string().as_bytes())).await
+    };
+    let server = Running::start(with_budget(None)).await;
+    let client = server.client();
+    let general = client.post("/tasks/batch", json!({"tasks": Value::from_iter((0..100).map(task))})).await.expect(200);
+    set_policy(&client, json!({"idempotencyWindowSeconds": 3_600, "limits": {"maxPendingPerKey": TASKS}}))
+        .await
+        .expect(201);
+    let own = client.post("/tasks/batch", json!({"tasks": Value::from_iter((100..TASKS).map(task))})).await.expect(200);
+    server.stop().await;
+
+    for budget in [Some(TINY_BUDGET), None] {
+        let server = Running::start(with_budget(budget)).await;
+        let client = server.client();
+        until("the flood is on disk", || client.metric(PAGED), |paged| *paged > 250.0).await;
+        for (number, created) in [(90, &general["results"][90]), (290, &own["results"][190])] {
+            assert_eq!(client.post("/tasks", task(number)).await.expect(202)["id"], created["task"]["id"]);
+        }
+        server.stop().await;
+    }
+
+    let server = Running::start(with_budget(None)).await;
+    let client = server.client();
+    assert_eq!(client.post("/tasks", task(TASKS)).await.expect(429)["field"], "fairnessKey");
+    client.post("/tasks", json!({"command": "mail", "payload": TASKS, "fairnessKey": "small"})).await.expect(202);
+    drain(&client, "mail", &Vec::from_iter([0, TASKS].into_iter().chain(1..TASKS))).await;
+    server.stop().await;
+}
+
 /// Goal: a backup, the scrub and the verification of a file each notice a row that has vanished from a backlog. A
 /// salvage gives up that task and a damaged one, and workers get all others in order.
 #[tokio::test]

@@ -43,10 +43,10 @@ impl Kind {
         format!("{self:?}").to_lowercase()
     }
 
-    /// Returns the JSON members that all tasks of this kind have. On an ample disk, a fairness key keeps small tasks in
-    /// memory, so that the cases reach both limits.
+    /// Returns the JSON members that all tasks of this kind have. On an ample disk, each small task stays in memory
+    /// because it has a fairness key of its own, so that the cases reach both limits. `#` stands for its number.
     pub(super) fn task_members(self, disk_mib: u64) -> String {
-        let key = if disk_mib >= AMPLE_DISK_MIB && self != Kind::Paged { r#","fairnessKey":"a""# } else { "" };
+        let key = if disk_mib >= AMPLE_DISK_MIB && self != Kind::Paged { ",\"fairnessKey\":\"#\"" } else { "" };
         let small = format!(r#""command":"{QUEUE}","payload":{{"user":12345}}{key}"#);
         match self {
             Kind::Large => members_with_payload(500_000),

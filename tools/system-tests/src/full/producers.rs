@@ -140,9 +140,9 @@ impl Producers {
     fn tasks(&self, count: usize) -> Result<String> {
         let first = self.next.fetch_add(count as u64, Ordering::Relaxed);
         let delay = if self.kind == Kind::Delayed { self.delay()? } else { String::new() };
-        let members = &self.members;
         let task = |place: u64| {
             let number = first + place;
+            let members = self.members.replace('#', &number.to_string());
             match self.kind {
                 Kind::Labelled => {
                     format!(r#"{{{members},"labels":{{"region":"eu-west","plan":"free","order":"{number}"}}}}"#)

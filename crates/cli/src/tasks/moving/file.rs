@@ -2,7 +2,7 @@
 //!
 //! Payloads are stored as strings with their JSON text. They keep their exact bytes that way, including line breaks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -168,7 +168,8 @@ pub(super) fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::R
 }
 
 /// Checks that a file is an export with its last line. Users remove or add other lines, so that causes only a warning.
-pub(super) fn check(path: &Path) -> anyhow::Result<()> {
+/// Returns the queues whose policies keep them in one shard.
+pub(super) fn check(path: &Path) -> anyhow::Result<BTreeSet<String>> {
     let name = path.display();
     let mut lines = read(path)?;
     ensure!(path.is_file(), "{name} is not a regular file; the import reads it twice");
@@ -177,7 +178,7 @@ pub(super) fn check(path: &Path) -> anyhow::Result<()> {
         Some(Line::Begin { format }) => bail!("{name} has format {format}; use the program that exported it"),
         _ => bail!("{name} is not the file of an export"),
     }
-    let (mut counts, mut has_ended) = (LineCounts::default(), false);
+    let (mut counts, mut has_ended, mut limited) = (LineCounts::default(), false, BTreeSet::new());
     for line in lines {
         let line = line?;
         if let Line::End { counts: Some(exported) } = &line {
@@ -192,7 +193,19 @@ pub(super) fn check(path: &Path) -> anyhow::Result<()> {
         }
         counts.add(&line);
         has_ended = matches!(line, Line::End { .. });
+        if let Line::Policy { queue, policy } = line
+            && needs_one_shard(&policy)
+        {
+            limited.insert(queue);
+        }
     }
     ensure!(has_ended, "{name} is incomplete: its last line is missing; export again");
-    Ok(())
+    Ok(limited)
+}
+
+fn needs_one_shard(policy: &Fields) -> bool {
+    let mut limits = policy.get("limits").and_then(Value::as_object).into_iter().flatten();
+    limits.any(|(name, limit)| name != "maxPayloadBytes" && !limit.is_null())
+        || policy.get("maxConsumers").is_some_and(|most| most.as_u64() > Some(0))
+        || policy.get("spread") == Some(&Value::Bool(false))
 }

@@ -3,12 +3,13 @@
 //! Requests are sent one after the other, and the import stops at the first task that is refused, so that tasks arrive
 //! in the order of the file.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Args;
-use client::{AnyRequest, Client, Problem, Repeat, path_segment};
+use client::{AnyRequest, Client, Error, Problem, Repeat, path_segment};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -39,9 +40,9 @@ pub(crate) struct ImportArgs {
 pub(crate) fn import(args: &ImportArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
         let input = InputFile::named(&args.file)?;
-        file::check(input.path())?;
+        let limited = file::check(input.path())?;
         let _notice = Notice::new("the import is incomplete; repeat the command, it creates no duplicates".into());
-        let mut import = Import { client: &client, pending: Vec::new(), counts: Counts::default() };
+        let mut import = Import { client: &client, pending: Vec::new(), limited, counts: Counts::default() };
         let ended = import.run(file::read(input.path())?).await;
         let Counts { created, known, expired, policies, schedules } = import.counts;
         output::data(&format!(
@@ -59,6 +60,8 @@ struct Import<'a> {
     client: &'a Client,
     /// The tasks of the next request.
     pending: Vec<Task>,
+    /// The queues whose policies need one shard, and that have received no task yet.
+    limited: BTreeSet<String>,
     counts: Counts,
 }
 
@@ -101,7 +104,10 @@ impl Import<'_> {
             }
             match line {
                 Line::Begin { .. } | Line::End { .. } => {}
-                Line::Task(task) => self.pending.push(task),
+                Line::Task(task) => {
+                    self.keep_in_home(&task.queue).await?;
+                    self.pending.push(task);
+                }
                 Line::Pause { queue, reason } => {
                     let path = format!("/v1/codeq/queues/{}/pause", path_segment(&queue));
                     let body = json!({"reason": reason}).to_string();
@@ -115,6 +121,18 @@ impl Import<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Keeps a server from spreading a queue at its first task, if its policy follows with a limit.
+    async fn keep_in_home(&mut self, queue: &str) -> Result<(), CommandError> {
+        if !self.limited.remove(queue) {
+            return Ok(());
+        }
+        match self.client.set_queue_spread(queue, false).await {
+            // Earlier versions spread no queue. The policy itself reports any other reason.
+            Ok(_) | Err(Error::Refused(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Returns whether a task can be in the same request as the pending ones. The server can refuse one task of a
