@@ -53,6 +53,7 @@ type PolicyLimits struct {
 	ClaimBurst            int `json:"claimBurst,omitempty"`
 	ClaimBurstPerKey      int `json:"claimBurstPerKey,omitempty"`
 	MaxPending            int `json:"maxPending,omitempty"`
+	MaxPendingPerKey      int `json:"maxPendingPerKey,omitempty"`
 	MaxPayloadBytes       int `json:"maxPayloadBytes,omitempty"`
 	// ClaimIntervalSeconds is the average time between two starts. It replaces ClaimsPerMinute for slow rates, and
 	// also needs ClaimBurst.

@@ -58,6 +58,7 @@ export interface QueuePolicy {
     claimIntervalSecondsPerKey?: number;
     claimBurstPerKey?: number;
     maxPending?: number;
+    maxPendingPerKey?: number;
     maxPayloadBytes?: number;
   };
   priorityTiers?: number[];

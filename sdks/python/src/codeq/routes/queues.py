@@ -50,6 +50,7 @@ class Limits:
     claim_burst: int | None = None
     claim_burst_per_key: int | None = None
     max_pending: int | None = None
+    max_pending_per_key: int | None = None
     max_payload_bytes: int | None = None
     claim_interval_seconds: int | None = None
     """Instead of `claims_per_minute`, for slow rates: one start in this time on average."""

@@ -66,6 +66,8 @@ public final class QueuePolicy {
     public static final Field<Integer> CLAIM_BURST_PER_KEY = new Field<>("limits.claimBurstPerKey", Integer.class);
     /** The maximum number of ready and delayed tasks. */
     public static final Field<Integer> MAX_PENDING = new Field<>("limits.maxPending", Integer.class);
+    /** The maximum number of ready and delayed tasks with the same fairness key. */
+    public static final Field<Integer> MAX_PENDING_PER_KEY = new Field<>("limits.maxPendingPerKey", Integer.class);
     /** The maximum size of a payload. */
     public static final Field<Integer> MAX_PAYLOAD_BYTES = new Field<>("limits.maxPayloadBytes", Integer.class);
     /** How long ended tasks are kept, unless a field for their state is set. */
