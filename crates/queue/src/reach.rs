@@ -97,7 +97,7 @@ impl References<'_> {
                 reach.policies.push((tenant, command, policy));
             }
             Op::Pause { .. } | Op::DeleteQueue { .. } => reach.closes_queues = true,
-            // A batch changes tasks only through the outbox. Its tasks, and those of schedules, have no idempotency keys.
+            // A batch changes tasks only through the outbox. Its tasks and scheduled ones have no idempotency keys.
             Op::Batch(_)
             | Op::Callback(
                 CallbackOp::Begin

@@ -9,16 +9,9 @@ use std::time::{Duration, Instant};
 
 use api::v1::{OnRedrive, SavedStateChoice, WhenFull};
 use api::{ApiResult, Code, Problem};
-use base::ShardId;
-use cluster::Freshness;
-use queue::version::{V0_5, V0_6};
 
-use crate::queries;
-use crate::shards::Shards;
-
-/// For how long the first requests of a node wait until the origin of the data is decided, and how often they look.
+/// For how long the first requests of a node wait until the origin of the data is decided.
 const PATIENCE: Duration = Duration::from_secs(3);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What requests mean without these fields.
 #[derive(Clone, Copy)]
@@ -51,6 +44,12 @@ const OF_0_5: Defaults = Defaults {
     counts_from_start: true,
 };
 
+impl Defaults {
+    pub(crate) fn of_release(is_0_4: bool) -> Defaults {
+        if is_0_4 { OF_0_4 } else { OF_0_5 }
+    }
+}
+
 /// Chooses the defaults of a node.
 pub struct DefaultsChoice {
     /// Whether the setting `defaults` asks for those of version 0.4. `None`: the data decides.
@@ -81,30 +80,19 @@ impl DefaultsChoice {
         }
     }
 
-    pub(crate) async fn get(&self, shards: &Shards) -> ApiResult<Defaults> {
-        let is_0_4 = match self.setting {
-            Some(is_0_4) => is_0_4,
-            None => self.origin(shards).await?,
-        };
-        Ok(if is_0_4 { OF_0_4 } else { OF_0_5 })
+    /// Returns whether requests should wait for the log to decide on the origin.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        let has_time = || self.waits_until.get().is_none_or(|end| Instant::now() < *end);
+        self.setting.is_none() && !self.is_certain.load(Relaxed) && has_time()
     }
 
-    /// Returns whether the data comes from version 0.4. The log decides that soon after all members have reported this
-    /// version, which one that is down can delay for any time.
-    async fn origin(&self, shards: &Shards) -> ApiResult<bool> {
-        while !self.is_certain.load(Relaxed) && self.waits_until.get().is_none_or(|end| Instant::now() < *end) {
-            if shards.node().older(V0_6).is_some() {
-                return Ok(shards.node().older(V0_5).is_some());
-            }
-            let (_, usage) = shards.read(ShardId(0), queries::usage(), Freshness::Linearizable).await?;
-            if !usage.has_old_rules {
-                self.set_origin(usage.is_from_0_4, true);
-                return Ok(usage.is_from_0_4);
-            }
-            self.waits_until.get_or_init(|| Instant::now() + PATIENCE);
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(self.is_from_0_4.load(Relaxed))
+    /// Begins the time for which requests wait, unless it has begun.
+    pub(crate) fn on_undecided(&self) {
+        self.waits_until.get_or_init(|| Instant::now() + PATIENCE);
+    }
+
+    pub(crate) fn get(&self) -> Defaults {
+        Defaults::of_release(self.setting.unwrap_or_else(|| self.is_from_0_4.load(Relaxed)))
     }
 }
 

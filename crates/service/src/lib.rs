@@ -47,6 +47,7 @@ pub mod artifacts;
 pub mod caller;
 pub mod checks;
 pub mod cursor;
+mod data_origin;
 pub mod defaults;
 pub mod dialect;
 pub mod error;

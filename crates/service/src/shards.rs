@@ -13,7 +13,7 @@ use queue::search::Filter;
 use queue::{Outcome, QueueMachine, Rejection, TaskId, codec};
 
 use crate::admission::{Admission, Refusal};
-use crate::defaults::{Defaults, DefaultsChoice};
+use crate::defaults::DefaultsChoice;
 use crate::epochs::Epochs;
 use crate::error::{LegacyErrorText, task_not_found, unavailable};
 use crate::operations::Proposal;
@@ -152,12 +152,7 @@ impl Shards {
         &self.spread
     }
 
-    /// Returns what requests mean without the fields whose defaults depend on the release.
-    pub(crate) async fn defaults(&self) -> ApiResult<Defaults> {
-        self.defaults.get(self).await
-    }
-
-    /// Returns what chooses those defaults.
+    /// Returns what chooses the defaults that depend on the release.
     pub fn defaults_choice(&self) -> &DefaultsChoice {
         &self.defaults
     }

@@ -217,7 +217,7 @@ pub struct TopicLimits {
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub max_payload_bytes: Option<i64>,
-    /// Maximum number of ready and delayed tasks with the same fairness key. The server refuses further ones of that key.
+    /// Maximum number of ready and delayed tasks with the same fairness key. The server refuses its further ones.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub max_pending_per_key: Option<i64>,

@@ -99,7 +99,7 @@ pub(crate) struct SetArgs {
     /// Maximum number of ready and delayed tasks. The server refuses further ones.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     max_pending: Option<Limit>,
-    /// Maximum number of ready and delayed tasks with the same fairness key. The server refuses further ones of that key.
+    /// Maximum number of ready and delayed tasks with the same fairness key. The server refuses its further ones.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     max_pending_per_key: Option<Limit>,
     /// Maximum size of a payload in bytes.

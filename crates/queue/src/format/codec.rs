@@ -325,9 +325,10 @@ pub(crate) fn resets_time(bytes: &[u8]) -> bool {
 pub(crate) fn sets_policy(bytes: &[u8]) -> bool {
     match bytes.first() {
         Some(&(SET_POLICY | MIRROR)) => true,
-        Some(&OUTBOX) => {
-            matches!(decode(bytes), Ok(Op::Outbox(OutboxOp::Deliver(all))) if all.operations.iter().any(|op| sets_policy(op)))
-        }
+        Some(&OUTBOX) => match decode(bytes) {
+            Ok(Op::Outbox(OutboxOp::Deliver(delivery))) => delivery.operations.iter().any(|op| sets_policy(op)),
+            _ => false,
+        },
         _ => false,
     }
 }

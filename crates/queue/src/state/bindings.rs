@@ -246,7 +246,7 @@ impl KeyBindings {
         self.cached.len().saturating_sub(self.kept) as u64 > room
     }
 
-    /// Forgets the saved scopes that are neither needed nor in a head. With `head`, it first shortens each head to that.
+    /// Forgets the saved scopes that are neither needed nor in a head. First shortens each head to `head`, if set.
     pub(crate) fn evict(&mut self, head: Option<usize>, needs: &KeyNeeds) {
         for window in Vec::from_iter(self.logs.windows()) {
             if let Some(head) = head {

@@ -119,7 +119,10 @@ async fn tasks_on_disk_behave_like_the_others() {
 async fn keys_on_disk_behave_like_the_others() {
     let directory = tempfile::tempdir().expect("a directory");
     let with_budget = |budget| settings_with_budget(directory.path(), budget);
-    let task = |number: u64| json!({"command": "mail", "payload": number, "fairnessKey": "flood", "idempotencyKey": number.to_string()});
+    let task = |number: u64| {
+        let key = number.to_string();
+        json!({"command": "mail", "payload": number, "fairnessKey": "flood", "idempotencyKey": key})
+    };
     let set_policy = async |client: &Client, policy: Value| {
         client.send("PUT", "/v1/codeq/admin/topics/mail", Some(policy.to_string().as_bytes())).await
     };

@@ -47,8 +47,8 @@ impl TaskStore {
         }
     }
 
-    /// Passes to `restore` the tasks of short queues, the leased ones, the first of each sequence of `backlogs`, and all
-    /// with keys. It returns whether the task is new and in a sequence.
+    /// Passes to `restore` the tasks of short queues, the leased ones, the first of each sequence of `backlogs`, and
+    /// all with keys. It returns whether the task is new and in a sequence.
     pub(in crate::task) fn restore_residents(
         &mut self,
         rows: &mut dyn RowLookup,

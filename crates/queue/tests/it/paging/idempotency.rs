@@ -69,10 +69,10 @@ fn with_keys(count: usize) -> (Member, Vec<TaskId>) {
 }
 
 fn repeat(member: &mut Member, number: usize) -> Outcome {
-    run(member, &[Op::Create(mail().keyed(&number.to_string()))]).unwrap().remove(0)
+    run(member, &[Op::Create(mail().keyed(&number.to_string()))]).expect("the rows are intact").remove(0)
 }
 
 fn resident_keys(member: &Member) -> u64 {
     let keys = member.usage().occupants.into_iter().find(|(occupant, _)| *occupant == Occupant::Keys);
-    keys.unwrap().1.memory / 200
+    keys.expect("the usage has keys").1.memory / 200
 }
