@@ -84,7 +84,7 @@ mod webhooks;
 mod worker;
 
 pub use api::Code;
-pub use api::v1::{TenantLimits as TenantPolicy, TenantQuota, TopicBackoff, TopicLease, TopicRetention};
+pub use api::v1::{QueueLimits, TenantLimits as TenantPolicy, TenantQuota, TopicBackoff, TopicLease, TopicRetention};
 pub use artifact::{Artifact, NewArtifact};
 pub use batch_details::{BatchCallback, BatchDetails, BatchHold, BatchState, NameOrNumber};
 pub use batch_lists::{BatchFilter, BatchMember};
@@ -104,7 +104,7 @@ pub use lists::{DeadLetterGroup, ErrorVariant, HistoryEntry, WorkerInfo};
 pub use logs::{AttemptLog, TaskLogs};
 pub use outcome::{Extended, Outcome, RESULT_BYTES_MAX, Settled};
 pub use page::{Page, Paging};
-pub use policies::{QueueLimits, QueuePolicy, TenantLimits, Topic, TopicLimits, TopicPolicy, VersionedPolicy};
+pub use policies::{QueuePolicy, TenantLimits, Topic, TopicLimits, TopicPolicy, VersionedPolicy};
 pub use processes::WorkerProcess;
 pub use producer::{Producer, Ticket};
 pub use queues::{QueueCounts, QueueStats};

@@ -38,5 +38,6 @@ pub use requests::{
     SsoFinishBody, SsoStartBody, SubscribeBody, WhenFull,
 };
 pub use topic::{
-    Limits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention, WholePolicy,
+    Limits, QueueLimits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention,
+    WholePolicy,
 };

@@ -239,6 +239,44 @@ pub struct TopicLimits {
     pub claim_burst_per_key: Option<i64>,
 }
 
+/// The limits of a queue, except `maxPendingPerKey`. An absent field means no limit; the server refuses 0.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, expecting = "an object")]
+pub struct QueueLimits {
+    /// Maximum number of ready and delayed tasks. The server refuses further ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_pending: Option<i64>,
+    /// Maximum number of leased tasks at one time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_in_flight: Option<i64>,
+    /// How many tasks can start in a minute, on average.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims_per_minute: Option<i64>,
+    /// Average time between the starts of two tasks, for rates below one a minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim_interval_seconds: Option<i64>,
+    /// How many tasks can start at once after a quiet time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim_burst: Option<i64>,
+    /// Maximum size of a payload in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_payload_bytes: Option<i64>,
+    /// Maximum number of leased tasks with the same fairness key at one time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_in_flight_per_key: Option<i64>,
+    /// How many tasks with the same fairness key can start in a minute, on average.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims_per_minute_per_key: Option<i64>,
+    /// Average time between the starts of two tasks with the same fairness key, for rates below one a minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim_interval_seconds_per_key: Option<i64>,
+    /// How many tasks with the same fairness key can start at once after a quiet time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim_burst_per_key: Option<i64>,
+}
+
+impl Limits for QueueLimits {}
+
 /// The limits of all queues of a tenant together. An absent field means no limit; the server refuses 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default, expecting = "an object")]

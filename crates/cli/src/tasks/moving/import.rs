@@ -42,7 +42,13 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
         let input = InputFile::named(&args.file)?;
         let limited = file::check(input.path())?;
         let _notice = Notice::new("the import is incomplete; repeat the command, it creates no duplicates".into());
-        let mut import = Import { client: &client, pending: Vec::new(), limited, counts: Counts::default() };
+        let mut import = Import {
+            client: &client,
+            pending: Vec::new(),
+            limited,
+            provisional: BTreeSet::new(),
+            counts: Counts::default(),
+        };
         let ended = import.run(file::read(input.path())?).await;
         let Counts { created, known, expired, policies, schedules } = import.counts;
         output::data(&format!(
@@ -62,6 +68,8 @@ struct Import<'a> {
     pending: Vec<Task>,
     /// The queues whose policies need one shard, and that have received no task yet.
     limited: BTreeSet<String>,
+    /// Those that have a policy only to keep them in their homes until then.
+    provisional: BTreeSet<String>,
     counts: Counts,
 }
 
@@ -114,7 +122,11 @@ impl Import<'_> {
                     self.client.send(AnyRequest::post(&path, body, Repeat::Always)).await?;
                 }
                 Line::Policy { queue, policy } => {
-                    self.put(&format!("/v1/codeq/admin/topics/{}", path_segment(&queue)), &policy).await?;
+                    if self.provisional.remove(&queue) {
+                        // The imported policy has the version 1.
+                        self.client.delete_topic(&queue).await?;
+                    }
+                    self.put(&policy_path(&queue), &policy).await?;
                     self.counts.policies += 1;
                 }
                 Line::Schedule(schedule) => self.set_schedule(&schedule).await?,
@@ -128,11 +140,14 @@ impl Import<'_> {
         if !self.limited.remove(queue) {
             return Ok(());
         }
-        match self.client.set_queue_spread(queue, false).await {
-            // Earlier versions spread no queue. The policy itself reports any other reason.
-            Ok(_) | Err(Error::Refused(_)) => Ok(()),
-            Err(error) => Err(error.into()),
+        let policy = AnyRequest::put(&policy_path(queue)).body(r#"{"spread":false}"#).header("if-match", "0");
+        match self.client.send(policy).await {
+            Ok(_) => self.provisional.extend([queue.into()]),
+            // The queue has a policy, or this version spreads no queue. The exported policy reports any other reason.
+            Err(Error::Refused(_)) => {}
+            Err(error) => return Err(error.into()),
         }
+        Ok(())
     }
 
     /// Returns whether a task can be in the same request as the pending ones. The server can refuse one task of a
@@ -188,6 +203,10 @@ impl Import<'_> {
         print_warnings(&self.client.send(AnyRequest::put(path).body(body)).await?);
         Ok(())
     }
+}
+
+fn policy_path(queue: &str) -> String {
+    format!("/v1/codeq/admin/topics/{}", path_segment(queue))
 }
 
 impl Counts {
