@@ -91,7 +91,7 @@ pub(crate) enum Command {
     /// The former name of `codeq queue policy`.
     #[command(subcommand, hide = true)]
     Topic(policy::PolicyCommand),
-    /// Set the limits and the quota of a tenant.
+    /// List tenants, and set their limits and quotas.
     #[command(subcommand, after_help = "Example:\n  codeq tenant set acme --max-in-flight 100")]
     Tenant(tenant::TenantCommand),
     /// Create and inspect batches: tasks that belong together, or depend on each other.
@@ -112,14 +112,14 @@ pub(crate) enum Command {
     /// Manage background operations on many tasks.
     #[command(subcommand, after_help = "Example:\n  codeq operation list")]
     Operation(operation::OperationCommand),
-    /// Write the live tasks, schedules and queue policies of a tenant to a file.
+    /// Write the live tasks, schedules and queue policies of a tenant, or of all, to a file.
     ///
     /// `codeq import` creates them in another cluster.
-    #[command(after_help = "Example:\n  codeq export tasks.jsonl")]
+    #[command(after_help = "Examples:\n  codeq export tasks.jsonl\n  codeq export --all-tenants cluster.jsonl")]
     Export(moving::ExportArgs),
     /// Create the tasks, schedules and queue policies in the file of an export.
     ///
-    /// Repeat an interrupted import: it creates no duplicates.
+    /// Repeat an interrupted import: it continues from FILE.position, and creates no duplicates.
     #[command(after_help = "Example:\n  codeq import tasks.jsonl")]
     Import(moving::ImportArgs),
     /// Stream task and queue events.

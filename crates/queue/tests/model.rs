@@ -36,7 +36,7 @@ use queue::listing::decode_places;
 use queue::op::{
     Amend, Claim, ClaimOrder, Create, Credential, Discard, Edit, End, LeaseRef, ReadyAt, Redrive, SetPolicy,
 };
-use queue::options::{BatchPart, IdempotencyMode, TaskMetadata};
+use queue::options::{BatchPart, IdempotencyMode, LastAttempt, TaskMetadata};
 use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Outcome, Query, State, TaskView};
 use queue::policy::{LeaseBounds, Retention};
@@ -371,12 +371,14 @@ fn options() -> impl Strategy<Value = TaskMetadata> {
     let mode = proptest::option::weighted(0.5, (0..2usize).prop_map(|place| IdempotencyMode::NAMES[place].0));
     let key = || proptest::option::weighted(0.5, (0..2usize).prop_map(|place| KEYS[place].into()));
     let rare = (proptest::option::weighted(0.3, retry), ms(20_000), ms(9_000), mode);
-    (rare, key(), key()).prop_map(
-        |((retry, expires_in, attempt_timeout, idempotency_mode), ordering_key, fairness_key)| TaskMetadata {
+    let last = (0..4u32).prop_map(|number| Box::new(LastAttempt { number, error: "old".into(), ..Default::default() }));
+    (rare, key(), key(), proptest::option::weighted(0.1, last)).prop_map(
+        |((retry, expires_in, attempt_timeout, mode), ordering_key, fairness_key, arrives_dead)| TaskMetadata {
             retry,
             expires_in,
             attempt_timeout,
-            idempotency_mode,
+            idempotency_mode: mode.filter(|_| arrives_dead.is_none()),
+            arrives_dead,
             ordering_key,
             fairness_key,
             ..TaskMetadata::default()
@@ -1283,7 +1285,8 @@ impl World {
         for (entry, line) in entries.iter().zip(&lines).skip(1) {
             let (index, what, from, to, attempt, count) = *line;
             let (Some(was), Some(is)) = (from, to) else { return Err(TestCaseError::fail(format!("{lines:?}"))) };
-            prop_assert!(state == from && may_happen(what, was, is), "{what:?} in {lines:?}");
+            let arrives_dead = (before, index, what, was) == (first, first.0, HistoryKind::Dead, State::Delayed);
+            prop_assert!(state == from && (may_happen(what, was, is) || arrives_dead), "{what:?} in {lines:?}");
             prop_assert!(index >= before.0 && index <= self.shard.entry().0, "{lines:?}");
             prop_assert!(entry.at <= self.shard.stamps().schedule);
             prop_assert!(count == 1 || what == HistoryKind::Extended, "{lines:?}");
@@ -1295,6 +1298,8 @@ impl World {
                 HistoryKind::Redriven => prop_assert!(attempt == 0 || attempt == attempts, "{lines:?}"),
                 // The attempt of a late result.
                 HistoryKind::ResultRefused => {}
+                // The attempts in another cluster.
+                HistoryKind::Dead if arrives_dead => {}
                 _ => prop_assert_eq!(attempt, attempts, "{:?}", lines),
             }
             match what {

@@ -2,6 +2,7 @@
 //!
 //! The state machine has one enum for all queries and one for all answers. Only this file knows which belong together.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
@@ -126,6 +127,14 @@ pub fn all_queues() -> Question<Vec<QueueStats>> {
 pub fn tenant_limits(tenant: Arc<str>) -> Question<TenantLimits> {
     Question::new(Query::Limits(tenant), |answer| match answer {
         Answer::Limits(limits) => Some(limits),
+        _ => None,
+    })
+}
+
+/// Reads the names of the tenants.
+pub fn tenants() -> Question<BTreeSet<Arc<str>>> {
+    Question::new(Query::Tenants, |answer| match answer {
+        Answer::Tenants(names) => Some(names),
         _ => None,
     })
 }

@@ -583,7 +583,7 @@ impl<'a> Model<'a> {
         let mut options = modelled_options(create.options.as_deref());
         match name.and_then(|key| self.bound.get(&(queue, key))) {
             // The task of a batch has waited for room, or needs none.
-            None if options.batch.is_some() => {}
+            None if options.batch.is_some() || create.arrives_dead().is_some() => {}
             None => self.check_room_for(create)?,
             Some(binding) => {
                 let first = self.task(binding.task);
@@ -637,6 +637,14 @@ impl<'a> Model<'a> {
         };
         self.tasks.insert(key, item);
         self.join_keys(key, true);
+        if let Some(last) = create.arrives_dead() {
+            self.become_ready_after(key, 1);
+            self.item(key).attempts = last.number.min(max_attempts);
+            // The model borrows its texts from the log, which has this one only as JSON.
+            self.end(key, State::Dead, None, Box::leak(last.error.clone()));
+            self.forget_callbacks(key);
+            return Ok(created(self.task(key), max_attempts));
+        }
         match create.schedule {
             ReadyAt::Now => self.become_ready(key),
             ReadyAt::After(delay) => self.become_ready_after(key, delay.0),

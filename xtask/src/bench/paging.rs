@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use system_tests::backlog::{MEMORY_BYTES, Nodes, Queue, Shape, paged_tasks, wait_until_paged};
+use system_tests::backlog::{Keys, MEMORY_BYTES, Nodes, Queue, Shape, paged_tasks, wait_until_paged};
 use system_tests::cluster::NODES;
 
 use crate::bench::load::{median, thousands};
@@ -14,6 +14,8 @@ use crate::bench::setup::{Bench, WAITING_PAYLOAD_BYTES, note};
 
 /// With [`AMPLE_BYTES`], this many tasks stay in memory until a restart, and are on disk after it.
 const TASKS: u64 = 200_000;
+/// The same for tasks with a key.
+const KEYED_TASKS: u64 = 140_000;
 const AMPLE_BYTES: u64 = 2 << 30;
 
 /// The length of a fill or a drain at a fixed rate.
@@ -22,7 +24,7 @@ const PHASE: Duration = Duration::from_secs(10);
 #[derive(Args)]
 pub(super) struct Sizes {
     /// Number of tasks for `waiting` (default: 10 million), `drain` and `other-queue` (200,000). `drain` needs 140,000
-    /// to 250,000.
+    /// to 250,000, and takes 140,000 for tasks with keys.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) tasks: Option<u64>,
     /// Number of nodes for `drain` (default: 1) and `other-queue` (3).
@@ -44,18 +46,18 @@ enum Source {
 
 /// Drains the same number of saved tasks from memory and from disk, in alternating runs.
 pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
-    let (tasks, count) = (sizes.tasks.unwrap_or(TASKS), sizes.nodes.unwrap_or(1));
-    let rate = |source: Source| -> Result<f64> {
+    let count = sizes.nodes.unwrap_or(1);
+    let rate = |source: Source, tasks: u64, keys: Keys| -> Result<f64> {
         let mut nodes = Nodes::new(&bench.codeq, "bench-drain", count, AMPLE_BYTES)?;
         // Otherwise only the restarted nodes would check all their rows during the drain.
         nodes.options.push("--storage-scrub-interval=0");
         nodes.start()?;
-        let queue = Queue::new(nodes.addrs(), "long", Shape::plain(WAITING_PAYLOAD_BYTES, 1_000));
+        let queue = Queue::new(nodes.addrs(), "long", Shape::plain(WAITING_PAYLOAD_BYTES, 1_000).with(keys));
         queue.fill(tasks, None)?;
         nodes.save()?;
         if source == Source::Disk {
             nodes.restart()?;
-            wait_until_paged(&nodes.addrs(), tasks / 10 * 9)?;
+            wait_until_paged(&nodes.addrs(), tasks / 4 * 3)?;
         } else {
             ensure!(paged_tasks(nodes.addrs()[0])? == 0, "{tasks} tasks do not stay in memory; lower --tasks");
         }
@@ -64,17 +66,26 @@ pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
         note(&format!("drain: {source:?}, {rate:.0} tasks/s"));
         Ok(rate)
     };
-    let (ratio, rows) = bench.rounds("drain", sizes.rounds.into(), |_| {
-        let (memory, disk) = (rate(Source::Memory)?, rate(Source::Disk)?);
-        let [first, second] = [memory, disk].map(|rate| thousands(rate as u64));
-        Ok((disk / memory, format!("{first} | {second} | {:.2}", disk / memory)))
-    })?;
+    let mut rows = String::new();
+    for (name, tasks, keys) in [
+        ("without keys", sizes.tasks.unwrap_or(TASKS), Keys::None),
+        ("one fairness key", KEYED_TASKS, Keys::Fairness),
+        ("10,000 ordering keys", KEYED_TASKS, Keys::Ordering),
+    ] {
+        let (mut from_memory, mut from_disk) = (Vec::new(), Vec::new());
+        for _ in 0..if bench.quick { 1 } else { sizes.rounds } {
+            from_memory.push(rate(Source::Memory, tasks, keys)?);
+            from_disk.push(rate(Source::Disk, tasks, keys)?);
+        }
+        let ratio = median(from_disk.iter().zip(&from_memory).map(|(disk, memory)| disk / memory).collect());
+        let [memory, disk] = [from_memory, from_disk].map(|rates| thousands(median(rates) as u64));
+        writeln!(rows, "| {name} | {} | {memory} | {disk} | {ratio:.2} |", thousands(tasks))?;
+    }
     Ok(format!(
         "### Draining from disk\n\n\
-         Workers claim and complete {} saved tasks of {count} node(s), 100 at a time. The operating system has the \
-         file in its cache.\nMedian ratio: **{ratio:.2}**.\n\n\
-         | round | from memory, tasks/s | from disk, tasks/s | ratio |\n|--:|--:|--:|--:|\n{rows}",
-        thousands(tasks),
+         Workers claim and complete the saved tasks of {count} node(s), 100 at a time. The operating system has the \
+         file in its cache.\nEach figure is the median of the rounds.\n\n\
+         | tasks | number | from memory, tasks/s | from disk, tasks/s | ratio |\n|---|--:|--:|--:|--:|\n{rows}"
     ))
 }
 

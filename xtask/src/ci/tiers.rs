@@ -92,6 +92,7 @@ const CLUSTERS: &[Step] = &[
     step("faults", "cargo xtask faults --quick --skip bodies"),
     step("full", "cargo xtask full --quick"),
     step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
+    step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 1 --keys fairness --no-backup --no-replace"),
     step("workflows", "cargo xtask workflows --seeds 6"),
     step("age", "cargo xtask age --seeds 3 --days 20"),
 ];
@@ -190,6 +191,9 @@ pub(super) const SEARCHES: &[(u64, Step)] = &[
     (120, step("faults", "cargo xtask faults --seed $SEED")),
     (120, step("full", "cargo xtask full")),
     (60, step("backlog", "cargo xtask backlog")),
+    (15, step("backlog", "cargo xtask backlog --keys fairness")),
+    (15, step("backlog", "cargo xtask backlog --keys ordering")),
+    (90, step("backlog", "cargo xtask backlog --keys idempotency")),
     (20, step("age", "cargo xtask age --seed $SEED")),
     (25, step("packages", "cargo xtask kubernetes")),
     (20, step("cross", "cargo xtask cross")),

@@ -29,13 +29,15 @@ pub use batch_requests::{
 };
 pub use declaration::{DeclarationBody, DeclaredSchedule, ScheduleDeclaration};
 pub use misplaced::Misplaced;
-pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardStorage, ShardUsage, StorageQuota, StorageUsage, TenantQuota};
+pub use quota::{
+    QUOTA_BYTES_MAX, QuotaUsage, ShardStorage, ShardUsage, StorageQuota, StorageUsage, Tenant, TenantList, TenantQuota,
+};
 pub use requests::{
     ArtifactBody, CallbackTask, CancelBody, ClaimBatchBody, ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody,
-    CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, LogBody, MissedRuns,
-    NackBody, NoBody, OnRedrive, OverlappingRuns, PauseBody, RedriveAttempts, RedriveBody, ReleaseBody, RenewBody,
-    ResultBatchBody, ResultBody, ResultItem, SaveBody, SavedStateChoice, ScheduleBody, ScheduledTask, SignInBody,
-    SsoFinishBody, SsoStartBody, SubscribeBody, WhenFull,
+    CreateBody, DeadLetterBody, DeadLettersBody, DeadTask, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody,
+    HeartbeatItem, LogBody, MissedRuns, NackBody, NoBody, OnRedrive, OverlappingRuns, PauseBody, RedriveAttempts,
+    RedriveBody, ReleaseBody, RenewBody, ResultBatchBody, ResultBody, ResultItem, SaveBody, SavedStateChoice,
+    ScheduleBody, ScheduledTask, SignInBody, SsoFinishBody, SsoStartBody, SubscribeBody, WhenFull,
 };
 pub use topic::{
     Limits, QueueLimits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention,

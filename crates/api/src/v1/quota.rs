@@ -63,6 +63,24 @@ pub struct ShardUsage {
     pub max_bytes: Option<u64>,
 }
 
+/// The tenants that have a queue, a schedule, a limit or a quota.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct TenantList {
+    /// Ordered by name.
+    pub tenants: Vec<Tenant>,
+}
+
+/// A tenant of the cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Tenant {
+    /// Its name.
+    pub tenant_id: String,
+}
+
 /// How much a tenant may store, including its ended tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default, expecting = "an object")]

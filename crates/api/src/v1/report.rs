@@ -25,6 +25,23 @@ pub struct CreatedTask<'a> {
     pub replayed: bool,
 }
 
+/// The outcomes of imported dead letters, in the order of the request.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct AddedDeadLetters<'a> {
+    /// One for each dead letter.
+    pub results: Vec<Item<'a, AddedDeadLetter>>,
+}
+
+/// A dead letter that exists after the request.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct AddedDeadLetter {
+    /// Its id in this cluster.
+    pub id: Id,
+    /// Whether an earlier request with its idempotency key has added it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replayed: bool,
+}
+
 /// The tasks that a claim has leased.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ClaimedTasks<'a> {

@@ -109,6 +109,36 @@ json_object! {
 }
 
 json_object! {
+    /// A dead letter of another cluster.
+    #[schemars(rename = "ImportedDeadLetter")]
+    pub struct DeadLetterBody<'a> {
+        /// The task.
+        #[schemars(with = "DeadTask")]
+        task: CreateBody<'a> = "task",
+        /// Number of its attempts. More than its `maxAttempts` counts as that, and less than 0 as 0.
+        attempts: Int = "attempts",
+        /// Error of its last attempt. The server cuts the middle of a long one.
+        error: Text<'a> = "error",
+        /// Class of the exception. The task keeps 256 bytes.
+        error_type: Text<'a> = "errorType",
+        /// Stack trace of the exception. The server cuts the middle of a long one.
+        error_stack: Text<'a> = "errorStack",
+        ..unknown
+    }
+}
+
+json_object! {
+    /// Dead letters of another cluster.
+    #[schemars(rename = "ImportedDeadLetters")]
+    pub struct DeadLettersBody<'a> {
+        /// The dead letters.
+        #[schemars(required, length(min = 1, max = BATCH_ITEMS_MAX))]
+        dead_letters: Vec<DeadLetterBody<'a>> = "deadLetters",
+        ..unknown
+    }
+}
+
+json_object! {
     /// A claim of one or more tasks.
     #[schemars(rename = "Claim")]
     pub struct ClaimBody<'a> {
@@ -623,6 +653,7 @@ macro_rules! task_without {
     };
 }
 
+task_without!(DeadTask, "The task of a dead letter.", ["runAt", "delaySeconds", "idempotencyMode"]);
 task_without!(CallbackTask, "A task that a batch creates.", ["idempotencyKey", "idempotencyMode"]);
 task_without!(
     ScheduledTask,
@@ -642,7 +673,9 @@ fn new_task_without(generator: &mut SchemaGenerator, description: &str, fields: 
     schema
 }
 
+impl<'de> json::Member<'de> for CreateBody<'de> {}
 impl json::Item for CreateBody<'_> {}
+impl json::Item for DeadLetterBody<'_> {}
 impl json::Item for ArtifactBody<'_> {}
 impl json::Item for HeartbeatItem<'_> {}
 

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -58,6 +59,9 @@ pub(crate) struct EndpointArgs {
     trust: TrustArgs,
     #[arg(skip)]
     is_in_order: bool,
+    /// A pipe, such as that of `<(command)`, has its token only once.
+    #[arg(skip)]
+    piped_token: Arc<OnceLock<String>>,
 }
 
 /// The flags of [`EndpointArgs`]; each takes a value.
@@ -160,6 +164,11 @@ impl EndpointArgs {
         self.acting_tenant.as_deref().filter(|tenant| !tenant.is_empty())
     }
 
+    /// The options for the requests of an operator about another tenant.
+    pub(crate) fn for_tenant(&self, tenant: &str) -> EndpointArgs {
+        EndpointArgs { acting_tenant: Some(tenant.into()), ..self.clone() }
+    }
+
     /// The options for a request about the node that receives it. A faster node must not take the first one's place.
     pub(crate) fn in_order(&self) -> EndpointArgs {
         EndpointArgs { is_in_order: true, ..self.clone() }
@@ -190,9 +199,12 @@ impl EndpointArgs {
             None => builder,
             Some(Token::Text(token)) => builder.token(&token),
             Some(Token::File(path)) => {
-                let token = read_token(&path)?;
-                // A pipe, such as that of `<(command)`, has its token only once.
-                if path.is_file() { builder.token_with(move || read_token(&path)) } else { builder.token(&token) }
+                let token = self.piped_token.get().cloned().map_or_else(|| read_token(&path), Ok)?;
+                if path.is_file() {
+                    builder.token_with(move || read_token(&path))
+                } else {
+                    builder.token(self.piped_token.get_or_init(|| token))
+                }
             }
         };
         Ok(tls.into_iter().fold(builder, Builder::tls))

@@ -1,9 +1,9 @@
-//! `codeq tenant`: the limits and the quotas of all queues of a tenant together.
+//! `codeq tenant`: the tenants, and the limits and quotas of all queues of a tenant together.
 
 use std::process::ExitCode;
 
 use api::json::to_vec;
-use api::v1::{QuotaUsage, StorageQuota, StorageUsage};
+use api::v1::{QuotaUsage, StorageQuota, StorageUsage, TenantList};
 use clap::{Args, Subcommand};
 use client::{AnyRequest, Client, TenantPolicy, path_segment};
 
@@ -16,6 +16,8 @@ use crate::tasks::rate::{RateOptions, interval};
 
 #[derive(Subcommand)]
 pub(crate) enum TenantCommand {
+    /// List the tenants that have a queue, a schedule, a limit or a quota, one on each line.
+    List(CallArgs),
     /// Limit the running tasks of a tenant. Options that you omit keep their values, and `none` removes a limit.
     #[command(after_help = "Examples:\n  \
         codeq tenant set acme --max-in-flight 100\n  \
@@ -87,6 +89,12 @@ pub(crate) struct StorageArgs {
 
 pub(crate) fn run(command: &TenantCommand) -> ExitCode {
     match command {
+        TenantCommand::List(args) => call(&args.endpoint, |client| async move {
+            let answer = client.send(AnyRequest::get("/v1/codeq/tenants")).await?;
+            args.print_as(&answer, |list: &TenantList| {
+                list.tenants.iter().map(|tenant| tenant.tenant_id.as_str()).collect::<Vec<_>>().join("\n")
+            })
+        }),
         TenantCommand::Set(SetArgs { max_in_flight, claims_per_minute, claim_interval, claim_burst, target }) => {
             call(&target.call.endpoint, |client| async move {
                 let mut limits = client.tenant_policy(&target.tenant).await?;

@@ -131,7 +131,9 @@ fn a_queue_with_a_limit_is_never_spread() {
     let target = MemoryServer::start(&["--shards", "4", "--spread-queues", "true"]);
     run(&source, &["queue", "policy", "set", "mail", "--max-in-flight", "2", "--max-pending-per-key", "1"]);
     source.create("mail", "1", &["--fairness-key", "a"]);
-    fails(&source, &["task", "create", "mail", "2", "--fairness-key", "a"], "queue_full");
+    let second = r#"{"command": "mail", "payload": 2, "fairnessKey": "a"}"#;
+    let refused = request(source.url().trim_start_matches("http://"), "/v1/codeq/tasks", None, Some(second)).unwrap();
+    assert_eq!(refused.json()["code"], "queue_full");
     source.create("print", "1", &[]);
     run(&source, &["export", &file]);
 
@@ -143,6 +145,143 @@ fn a_queue_with_a_limit_is_never_spread() {
     let limits = &target.json(&["queue", "policy", "get", "mail"])["policy"]["limits"];
     assert_eq!(*limits, json!({"maxInFlight": 2, "maxPendingPerKey": 1}));
     [source, target].into_iter().for_each(MemoryServer::stop);
+}
+
+/// Returns the number of live tasks of the default tenant in each shard.
+fn tasks_by_shard(server: &MemoryServer) -> Vec<u64> {
+    let usage = server.json(&["tenant", "quota", "default"]);
+    usage["shards"].as_array().unwrap().iter().map(|shard| shard["tasks"].as_u64().unwrap()).collect()
+}
+
+/// Goal: the policy in the file or the setting spreads a queue before its tasks arrive. A repeat finds each task, also
+/// after the queue has returned to its home, and after it was spread again.
+#[test]
+fn an_import_uses_all_shards_of_a_spread_queue() {
+    for by_setting in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("tasks.jsonl").display().to_string();
+        let source = MemoryServer::start(&[]);
+        let target = MemoryServer::start(&["--shards", "4", "--spread-queues", &by_setting.to_string()]);
+        if !by_setting {
+            run(&source, &["queue", "policy", "set", "mail", "--spread", "true"]);
+        }
+        assert!(source.with_input(&["task", "create", "mail", "--lines"], "1\n".repeat(400)).status.success());
+        run(&source, &["export", &file]);
+
+        assert!(run(&target, &["import", &file]).contains("imported: tasks 400,"));
+
+        let divided = tasks_by_shard(&target);
+        assert!(divided.iter().all(|tasks| *tasks > 40), "{divided:?}");
+        for spread in ["true", "false", "true"] {
+            run(&target, &["queue", "policy", "set", "mail", "--spread", spread]);
+            assert!(run(&target, &["import", &file]).contains("tasks that existed: 400"));
+            assert_eq!(tasks_by_shard(&target), divided);
+        }
+        [source, target].into_iter().for_each(MemoryServer::stop);
+    }
+}
+
+/// Goal: an import skips what it has sent, but only in the same cluster, and only while those lines are unchanged.
+#[test]
+fn an_import_continues_from_its_position() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, position) = (folder.path().join("tasks.jsonl"), folder.path().join("tasks.jsonl.position"));
+    let file = path.display().to_string();
+    let [source, target, other] = [(); 3].map(|()| MemoryServer::start(&[]));
+    source.create("first", "1", &[]);
+    assert!(source.with_input(&["task", "create", "second", "--lines"], "1\n".repeat(450)).status.success());
+    run(&source, &["export", &file]);
+    run(&target, &["tenant", "quota", "*", "--max-tasks", "250"]);
+    fails(&target, &["import", &file], "quota_exceeded");
+    run(&target, &["tenant", "quota", "*", "--max-tasks", "none"]);
+    let (whole, marks) = (std::fs::read_to_string(&path).unwrap(), std::fs::read(&position).unwrap());
+    let resume = |server: &MemoryServer| {
+        std::fs::write(&position, &marks).unwrap();
+        let output = run(server, &["import", &file]);
+        assert!(!position.exists());
+        output
+    };
+
+    let output = resume(&target);
+    assert!(output.contains("continuing after 201 tasks") && output.contains("tasks 201, "), "{output}");
+    assert!(output.contains("tasks that existed: 250"), "{output}");
+    assert!(resume(&other).contains("imported: tasks 451,"));
+    let (begin, rest) = whole.split_once('\n').unwrap();
+    let added = rest.lines().next().unwrap().replace("first", "added");
+    std::fs::write(&path, [begin, &added, rest].join("\n")).unwrap();
+    assert!(!resume(&target).contains("continuing"));
+    assert_eq!(tasks_by_shard(&target), [452]);
+    [source, target, other].into_iter().for_each(MemoryServer::stop);
+}
+
+/// Goal: one export has all tenants, also one with only a schedule or a quota. Dead letters keep their errors, and
+/// neither a full queue nor a quota refuses them or the live tasks.
+#[test]
+fn all_tenants_move_with_their_quotas_and_dead_letters() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("cluster.jsonl").display().to_string();
+    let tokens = folder.path().join("tokens");
+    std::fs::write(&tokens, crate::tenants::TOKENS).unwrap();
+    let tokens = tokens.to_str().unwrap();
+    let source = MemoryServer::start(&["--tokens-file", tokens]);
+    let target = MemoryServer::start(&["--tokens-file", tokens, "--shards", "2"]);
+    let operate = |server: &MemoryServer, line: &str| {
+        let args: Vec<&str> = line.split(' ').chain(["--timeout", "2m"]).collect();
+        let end = crate::process::run(&args, &[("CODEQ_ENDPOINTS", server.url()), ("CODEQ_TOKEN", "operator")]);
+        assert_eq!(end.status, Some(0), "{line}: {end:?}");
+        end.output
+    };
+    // An operator cannot claim, so the task dies on a server without tokens, and moves twice.
+    let origin = MemoryServer::start(&[]);
+    let options = ["--max-attempts", "1", "--ordering-key", "o", "--idempotency-key", "k", "--label", "a:b"];
+    let id = origin.create("mail", "\"dead\"", &options);
+    let task = origin.json(&["task", "claim", "mail"]);
+    let stack = "line\n".repeat(1_000);
+    let nack = json!({"leaseToken": task["leaseToken"], "reason": "no", "errorType": "Bounce", "errorStack": stack});
+    post(&origin, &format!("/tasks/{id}/nack"), &nack.to_string());
+    ["1", "2", "3"].into_iter().for_each(|payload| drop(origin.create("mail", payload, &["--ordering-key", "o"])));
+    run(&origin, &["queue", "policy", "set", "mail", "--max-pending", "1", "--max-payload-bytes", "1"]);
+    assert!(run(&origin, &["export", &file, "--dead-letters"]).contains("without their idempotency keys (1)"));
+    for line in [
+        &*format!("import {file} --tenant default"),
+        "task create mail 4 --tenant acme",
+        "schedule set report daily 1 --every 100d --tenant planner",
+        "tenant set acme --max-in-flight 6",
+        "tenant quota idle --max-bytes 700",
+        "tenant storage acme --max-bytes 9000000",
+        "tenant quota * --max-tasks 2",
+    ] {
+        operate(&source, line);
+    }
+
+    let counts = "tasks 4, policies 1, schedules 1, dead letters 1, tenants 4, limits of tenants 4";
+    std::fs::remove_file(&file).unwrap();
+    let exported = operate(&source, &format!("export --all-tenants {file}"));
+    assert!(exported.contains(counts), "{exported}");
+    assert!(operate(&target, &format!("import {file}")).contains(counts));
+    assert!(operate(&target, &format!("import {file}")).contains("tasks that existed: 5"));
+    fails(&target, &["import", &file, "--tenant", "acme"], "the file names its tenants");
+
+    assert_eq!(operate(&target, "tenant list"), "acme\ndefault\nidle\nplanner\n");
+    let moved = operate(&target, "dlq list --field id");
+    let fields = "state,payload,attempts,maxAttempts,error,errorType,errorStack,orderingKey,labels";
+    assert_eq!(
+        operate(&target, &format!("task get {} --field {fields}", moved.trim())),
+        run(&origin, &["task", "get", &id, "--field", fields])
+    );
+    let [before, after] = [&source, &target].map(|server| {
+        let lines = [
+            "task list --tenant default --state ready --field command,orderingKey",
+            "task list --tenant acme --field command,state",
+            "schedule list --tenant planner --field name",
+            "tenant get acme",
+            "tenant quota idle --field own,maxTasks",
+            "tenant storage acme --field own",
+        ];
+        lines.map(|line| operate(server, line))
+    });
+    assert_eq!(before, after);
+    [origin, source, target].into_iter().for_each(MemoryServer::stop);
 }
 
 /// Goal: what cannot move stops the export or is reported, and an import refuses an incomplete file as a whole.

@@ -5,7 +5,7 @@ use crate::task::MemoryServer;
 use crate::vocabulary::words;
 
 /// The SHA-256 of the token `operator`, which has no tenant.
-const TOKENS: &str = "operator olga 06e55b633481f7bb072957eabcf110c972e86691c3cfedabe088024bffe42f23\n";
+pub(crate) const TOKENS: &str = "operator olga 06e55b633481f7bb072957eabcf110c972e86691c3cfedabe088024bffe42f23\n";
 
 /// Goal: lists show all tenants or the named one, a command about one task finds its tenant, and other commands ask for
 /// `--tenant`.

@@ -1,7 +1,7 @@
-//! Routes of the limits and the quotas of a tenant.
+//! Routes of tenants, with their limits and quotas.
 
 use api::ApiResult;
-use api::v1::{QuotaUsage, StorageQuota, StorageUsage, TenantLimits, TenantQuota};
+use api::v1::{QuotaUsage, StorageQuota, StorageUsage, TenantLimits, TenantList, TenantQuota};
 use auth::Action;
 use hyper::Method;
 use service::queues::{Quotas, Tenants};
@@ -14,6 +14,12 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
+        Route::new(Method::GET, "/v1/codeq/tenants", Action::ViewCluster, |ctx, call, _| {
+            Box::pin(list(&ctx.service.queues.tenants, call))
+        })
+        .named("listTenants", "List the tenants that have a queue, a schedule, a limit or a quota")
+        .query(&["read"])
+        .returns::<TenantList>(200),
         Route::new(Method::GET, "/v1/codeq/tenants/{tenant}", Action::ViewCluster, |ctx, call, tenant| {
             Box::pin(get(&ctx.service.queues.tenants, call, tenant))
         })
@@ -54,6 +60,10 @@ pub(crate) fn routes() -> Vec<Route> {
         .takes::<StorageQuota>()
         .returns::<StorageQuota>(200),
     ]
+}
+
+async fn list(tenants: &Tenants, call: &Call) -> ApiResult<Reply> {
+    Ok(reply(&tenants.list(&only_read_options(call)?).await?))
 }
 
 async fn get(tenants: &Tenants, call: &Call, tenant: &str) -> ApiResult<Reply> {

@@ -3,6 +3,7 @@
 pub(crate) mod artifacts;
 pub(crate) mod claim;
 pub(crate) mod create;
+pub(crate) mod dead_letters;
 pub(crate) mod edit;
 pub(crate) mod events;
 pub(crate) mod groups;

@@ -85,6 +85,11 @@ struct Difference {
 type RefusalOfRun<'a> = &'a dyn Fn(&TaskSchedule) -> Option<Rejection>;
 
 impl Schedules {
+    /// Returns the tenants that have a schedule.
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.usage.keys()
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.usage.values().map(|usage| usage.bytes).sum()
     }

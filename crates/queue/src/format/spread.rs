@@ -21,20 +21,32 @@ impl Spread {
         if home.0 >= shards || shards > SHARDS_MAX {
             return Err(Malformed);
         }
-        Ok(Spread { home, shards, last_session: r.array()?, last_sequence: r.varint()?, moves: 0 })
+        Ok(Spread {
+            home,
+            shards,
+            last_session: r.array()?,
+            last_sequence: r.varint()?,
+            moves: 0,
+            divides_imports: false,
+        })
     }
 
-    /// Appends the number of moves, which version 0.5 does not have, unless it is 0. Returns whether it did.
-    pub(crate) fn encode_moves(&self, bytes: &mut Vec<u8>) -> bool {
-        if self.moves > 0 {
+    /// Returns whether a field is set that version 0.5 does not have.
+    pub(crate) fn has_additions(&self) -> bool {
+        self.moves > 0 || self.divides_imports
+    }
+
+    /// Appends those fields, if any is set.
+    pub(crate) fn encode_additions(&self, bytes: &mut Vec<u8>) {
+        if self.has_additions() {
             bytes.put_varint(self.moves.into());
+            bytes.put_u8(self.divides_imports.into());
         }
-        self.moves > 0
     }
 
-    /// Reads the number of moves, if any bytes are left.
-    pub(crate) fn with_moves(self, r: &mut Reader<'_>) -> Result<Spread, Malformed> {
-        Ok(Spread { moves: if r.is_empty() { 0 } else { r.narrow()? }, ..self })
+    /// Reads them, if any bytes are left.
+    pub(crate) fn with_additions(self, r: &mut Reader<'_>) -> Result<Spread, Malformed> {
+        Ok(if r.is_empty() { self } else { Spread { moves: r.narrow()?, divides_imports: flag(r)?, ..self } })
     }
 }
 
@@ -50,7 +62,7 @@ impl<'a> Mirror<'a> {
             bytes.put_bytes(reason.as_bytes());
             bytes.put_bytes(by.as_bytes());
         }
-        self.spread.encode_moves(bytes);
+        self.spread.encode_additions(bytes);
     }
 
     pub(crate) fn decode(r: &mut Reader<'a>) -> Result<Mirror<'a>, Malformed> {
@@ -64,6 +76,6 @@ impl<'a> Mirror<'a> {
                 false => None,
             },
         };
-        Ok(Mirror { spread: mirror.spread.with_moves(r)?, ..mirror })
+        Ok(Mirror { spread: mirror.spread.with_additions(r)?, ..mirror })
     }
 }

@@ -69,6 +69,7 @@ pub(crate) fn answer(
             let Ok(Op::Claim(claim)) = codec::decode(operation) else { return (Answer::Offer(None), None) };
             (Answer::Offer(store.offer_for(&claim).map(Box::new)), None)
         }
+        Query::Tenants => (Answer::Tenants(store.tenants().chain(schedules.tenants()).cloned().collect()), None),
         Query::Limits(tenant) => (Answer::Limits(store.tenant_limits(tenant)), None),
         Query::Quota(tenant) => (Answer::Quota(store.quota(tenant)), None),
         Query::Queue { tenant, command } => {

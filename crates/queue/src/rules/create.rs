@@ -44,7 +44,10 @@ pub(crate) fn create(
     if create.starts_batch() {
         observer.check_new_batch(create.tenant)?;
     }
-    admit(store, queue, create, replaced, observer)?;
+    let last_attempt = create.arrives_dead();
+    if last_attempt.is_none() {
+        admit(store, queue, create, replaced, observer)?;
+    }
     let own = store.queue_policy(queue);
     let asked = create.priority.min(9);
     let priority = own.map_or(asked, |own| own.priority(asked));
@@ -55,6 +58,8 @@ pub(crate) fn create(
     let key = store.next_task_key();
     let id = store.id(key.0);
     let due = match create.schedule {
+        // A delayed task takes no turn of its keys, so its end changes no other task.
+        _ if last_attempt.is_some() => Some(store.due_after(Millis(1))),
         ReadyAt::Now | ReadyAt::After(Millis(0)) => None,
         ReadyAt::After(delay) => Some(store.due_after(delay)),
         ReadyAt::At(time) => (time > store.clocks().schedule).then_some(Due::Schedule(time)),
@@ -75,7 +80,7 @@ pub(crate) fn create(
         stage: UNPLACED,
         extras,
         queue,
-        attempts: 0,
+        attempts: last_attempt.map_or(0, |last| last.number.min(max_attempts)),
         max_attempts,
         priority,
         cancel_requested: false,
@@ -88,6 +93,10 @@ pub(crate) fn create(
     store.count_transition(queue, Transition::Created);
     if create.starts_batch() {
         observer.on_batch_started(id, create, &store.context());
+    }
+    if let Some(last) = last_attempt {
+        // The other cluster has sent the webhook of this end.
+        store.finish_unobserved(slot, &Ending::Dead(last.failure()));
     }
     let priority = Some(priority).filter(|priority| *priority != asked);
     Ok(Outcome::Created(Created { id, at, run_at: due.map(|due| store.estimate(due)), max_attempts, priority }))
@@ -120,7 +129,8 @@ pub(super) fn admit(
 fn new_options(store: &TaskStore, create: &Create<'_>, id: TaskId) -> Option<TaskMetadata> {
     let options = create.options.as_deref()?;
     let expires_at = options.expires_in.map(|length| store.clocks().schedule + length).or(options.expires_at);
-    let mut options = TaskMetadata { expires_at, expires_in: None, absent_after_moves: None, ..options.clone() };
+    let mut options =
+        TaskMetadata { expires_at, expires_in: None, absent_after_moves: None, arrives_dead: None, ..options.clone() };
     options.resolve_batch(id);
     Some(options).filter(|options| *options != TaskMetadata::default())
 }

@@ -62,5 +62,6 @@ pub(crate) fn queue_refusal(store: &TaskStore, encoded: &[u8]) -> Option<Rejecti
     // Apply decides on a task whose key is only in the checkpoint.
     checked
         .err()
+        .filter(|_| decode_creation(encoded).is_ok_and(|create| create.arrives_dead().is_none()))
         .filter(|_| store.knows_key_of(create) && !store.is_repeat(queue, create) && !store.is_misplaced(queue, create))
 }

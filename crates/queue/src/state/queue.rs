@@ -127,6 +127,14 @@ pub(crate) struct Tenant {
     pub(crate) stored_bytes_max: Option<u64>,
 }
 
+impl Tenant {
+    /// Returns whether the tenant has no queue, no limit and no quota.
+    pub(crate) fn is_empty(&self) -> bool {
+        let has_quota = self.quota != Quota::default() || self.stored_bytes_max.is_some();
+        self.queues.is_empty() && self.limiter.is_none() && !has_quota
+    }
+}
+
 /// The source of tasks for claims that wait for a key.
 #[derive(Clone, Copy)]
 pub(crate) enum Supplier {

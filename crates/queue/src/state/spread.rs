@@ -47,7 +47,8 @@ impl QueueParts {
         for key in std::mem::take(&mut self.changed) {
             let (part, mut spread) = (&self.rows[&key], Vec::new());
             part.spread.encode(&mut spread);
-            if part.spread.encode_moves(&mut spread) {
+            part.spread.encode_additions(&mut spread);
+            if part.spread.moves > 0 {
                 spread.extend(part.earlier.0);
                 spread.put_varint(part.earlier.1);
             }
@@ -63,7 +64,7 @@ impl QueueParts {
     pub(crate) fn restore(&mut self, shard: ShardId, key: i64, row: &mut RowReader<'_>) -> Result<(), Malformed> {
         let (tenant, command) = (row.text()?, row.text()?);
         let r = &mut Reader::new(row.maybe_bytes()?.ok_or(Malformed)?);
-        let spread = Spread::decode(r)?.with_moves(r)?;
+        let spread = Spread::decode(r)?.with_additions(r)?;
         let earlier = if spread.moves > 0 { (r.array()?, r.varint()?) } else { SessionMarks::default() };
         let part = QueuePart::new(tenant, command, shard, spread, earlier);
         self.insert(u32::try_from(key).map_err(|_| Malformed)?.into(), part);

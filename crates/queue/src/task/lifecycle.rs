@@ -274,6 +274,14 @@ impl TaskStore {
 
     /// Ends a task. The task leaves memory, and its record is kept until the retention time ends.
     pub(crate) fn finish(&mut self, slot: Slot, ending: &Ending<'_>, observer: &mut impl TaskObserver) -> TaskView {
+        let (view, slice) = self.finish_unobserved(slot, ending);
+        observer.on_ended(&view, slice, &mut self.context());
+        view
+    }
+
+    /// Ends a task without a webhook or a report to a batch. Also returns the slice of its record.
+    #[inline]
+    pub(crate) fn finish_unobserved(&mut self, slot: Slot, ending: &Ending<'_>) -> (TaskView, u32) {
         let from = self.tasks.get(slot).state();
         let now = self.clocks.schedule;
         let ran = self.tasks.get(slot).lease().and_then(|lease| Some(now - lease.since?));
@@ -338,8 +346,7 @@ impl TaskStore {
             self.effects.signals.push(Signal::Traced(Arc::new(view.clone())));
         }
         let slice = self.retain(&task, &view, contents);
-        observer.on_ended(&view, slice, &mut self.context());
-        view
+        (view, slice)
     }
 
     /// Deletes a task without a record.

@@ -11,7 +11,6 @@ use crate::state::queue::{LIMITED_TENANTS_MAX, QUEUES_MAX, Queue, Supplier, TENA
 use crate::state::wait_keys::{room_of, work_of};
 use crate::task::store::TaskStore;
 use crate::types::outcome::Outcome;
-use crate::types::queue_policy::Quota;
 use crate::types::rejection::Rejection;
 use crate::types::signal::Signal;
 use crate::types::stats::Depth;
@@ -104,11 +103,8 @@ impl TaskStore {
     /// No operation of a release before 0.4 may call this: the number of tenants decides about later operations.
     pub(super) fn remove_tenant_if_empty(&mut self, name: &str) {
         let Some(&owner) = self.tasks.tenant_ids.get(name) else { return };
-        let tenant = &self.tasks.tenants[owner as usize];
-        let has_quota = tenant.quota != Quota::default() || tenant.stored_bytes_max.is_some();
-        let is_empty = tenant.queues.is_empty() && tenant.limiter.is_none() && !has_quota;
         let last = self.tasks.tenants.len() as u32 - 1;
-        if !is_empty || last == 0 {
+        if !self.tasks.tenants[owner as usize].is_empty() || last == 0 {
             return;
         }
         // The next save finds the last number without a tenant, and deletes the row.
@@ -149,6 +145,7 @@ mod tests {
     use base::{Incarnation, ShardId};
 
     use super::*;
+    use crate::types::queue_policy::Quota;
 
     /// Goal: at the limit, only known tenants get a quota. The removal of a quota makes room.
     #[test]

@@ -18,9 +18,14 @@ impl TaskStore {
         if self.parts.all().len() >= SPREAD_QUEUES_MAX {
             return Err(Rejection::TooManySpread);
         }
-        self.open_queue(tenant, command).ok_or(Rejection::TooManyQueues)?;
+        let queue = self.open_queue(tenant, command).ok_or(Rejection::TooManyQueues)?;
+        let divides_imports = self.has_adopted && self.tasks.queue(queue).counters.totals.created == 0;
         let (last_session, last_sequence) = self.sessions.highest(tenant, self.clocks.lease);
-        self.keep_part(tenant, command, Spread { home, shards, last_session, last_sequence, moves: 0 });
+        self.keep_part(
+            tenant,
+            command,
+            Spread { home, shards, last_session, last_sequence, moves: 0, divides_imports },
+        );
         Ok(true)
     }
 

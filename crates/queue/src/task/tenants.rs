@@ -3,6 +3,8 @@
 //! While a tenant has reached a limit, its claims find no task, and wait for a key of their own instead of those of
 //! their queues.
 
+use std::sync::Arc;
+
 use base::LeaseTime;
 use base::machine::WaitKey;
 
@@ -11,10 +13,16 @@ use crate::state::queue::Supplier;
 use crate::state::wait_keys::room_of;
 use crate::task::store::TaskStore;
 use crate::types::outcome::Outcome;
-use crate::types::queue_policy::TenantLimits;
+use crate::types::queue_policy::{Quota, TenantLimits};
 use crate::types::rejection::Rejection;
 
 impl TaskStore {
+    /// Returns the tenants that have a queue, a limit or a quota.
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = &Arc<str>> {
+        let used = self.tasks.tenants.iter().filter(|tenant| !tenant.is_empty());
+        used.map(|tenant| &tenant.name).filter(|name| &***name != Quota::DEFAULT_TENANT)
+    }
+
     /// Returns the limits of a tenant.
     pub(crate) fn tenant_limits(&self, tenant: &str) -> TenantLimits {
         let limiter = self.tasks.tenant(tenant).and_then(|tenant| tenant.limiter.as_ref());

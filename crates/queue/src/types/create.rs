@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Millis, ScheduleTime};
 
-use crate::types::options::TaskMetadata;
+use crate::types::options::{LastAttempt, TaskMetadata};
 use crate::types::session::SessionKey;
 
 /// A new task.
@@ -49,6 +49,11 @@ impl<'a> Create<'a> {
     /// Returns whether the task is the first of a new batch.
     pub fn starts_batch(&self) -> bool {
         self.options.as_ref().is_some_and(|options| options.starts_batch)
+    }
+
+    /// Returns how the task has ended, if it is a dead letter of another cluster.
+    pub fn arrives_dead(&self) -> Option<&LastAttempt> {
+        self.options.as_ref()?.arrives_dead.as_deref()
     }
 }
 

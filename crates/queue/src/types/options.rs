@@ -11,7 +11,7 @@ use base::{Millis, ScheduleTime};
 use serde::{Deserialize, Serialize};
 
 use crate::types::artifacts::Artifact;
-use crate::types::failure::{ErrorDetails, StoredDetails};
+use crate::types::failure::{ErrorDetails, Failure, StoredDetails};
 use crate::types::logs::Logs;
 use crate::types::queue_policy::OwnBackoff;
 
@@ -79,6 +79,9 @@ pub struct TaskMetadata {
     /// queue. Only in the operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub absent_after_moves: Option<u32>,
+    /// The task is a dead letter of another cluster, and ends in the operation that creates it. Only in that operation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub arrives_dead: Option<Box<LastAttempt>>,
     /// The type and the stack trace of the task's error. They are replaced or removed whenever the error changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<Box<StoredDetails>>,
@@ -88,6 +91,29 @@ pub struct TaskMetadata {
     /// What the attempts have logged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logs: Option<Box<Logs>>,
+}
+
+/// How a dead letter has ended in another cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct LastAttempt {
+    /// The number of its attempts.
+    pub number: u32,
+    /// Its error.
+    pub error: Box<str>,
+    /// The class of the exception. May be empty.
+    pub error_type: Box<str>,
+    /// The stack trace. May be empty.
+    pub error_stack: Box<str>,
+}
+
+impl LastAttempt {
+    pub(crate) fn failure(&self) -> Failure<'_> {
+        Failure {
+            message: &self.error,
+            details: Some(ErrorDetails { kind: &self.error_type, stack: &self.error_stack }),
+        }
+    }
 }
 
 /// Maximum size of the names and values in [`TaskMetadata::saved`], in bytes.

@@ -113,6 +113,8 @@ pub enum Query {
     },
     /// Returns what an encoded `Op::Claim` would find now.
     Offer(Box<[u8]>),
+    /// Returns the names of the tenants that have a queue, a schedule, a limit or a quota.
+    Tenants,
     /// Returns the limits of all queues of a tenant together.
     Limits(Arc<str>),
     /// Returns the quota of a tenant with its usage.
@@ -258,6 +260,8 @@ pub enum Answer {
     Queue(Box<QueueStats>),
     /// What a claim would find. `None`: no task.
     Offer(Option<Box<Offer>>),
+    /// The names of tenants.
+    Tenants(BTreeSet<Arc<str>>),
     /// The limits of a tenant.
     Limits(TenantLimits),
     /// The quota of a tenant with its usage.

@@ -5,7 +5,7 @@
 //! - The home has the policy and the pause, and sends the other shards a [`Mirror`] after each change.
 //! - [`Spread::shard_for`] names the shard of a new task, and every other shard rejects it.
 //! - The queue can return to its home, and be spread again. After such a *move*, the task of a repeated creation can be
-//!   in its session's former shard. The node asks there first, and the home needs its word for that: see [`way_of`].
+//!   in the former shard of its key. The node asks there first, and the home needs its word for that: see [`way_of`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,6 +14,7 @@ use base::rng::mix_all;
 use base::{Millis, ShardId};
 
 use crate::types::create::{Create, CreationKey};
+use crate::types::id::TaskId;
 use crate::types::queue_policy::QueuePolicy;
 use crate::types::session::{SessionId, SessionKey};
 
@@ -22,6 +23,9 @@ pub const SPREAD_QUEUES_MAX: usize = 10_000;
 
 /// Number of consecutive tasks of a producer session that share a shard, so that a request needs few entries.
 const RUN_TASKS: u64 = 128;
+
+/// The idempotency key of an imported task is this text, and its id in the cluster that it comes from.
+const IMPORT_PREFIX: &str = "import:";
 
 /// How the tasks of a queue are divided among the shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +40,9 @@ pub struct Spread {
     pub last_sequence: u64,
     /// How often the queue has returned to its home, or was spread again.
     pub moves: u32,
+    /// The keys of imports select their shards, until the first move. Only for a queue that was spread before its first
+    /// task, because the home can have any key of another one.
+    pub divides_imports: bool,
 }
 
 /// The highest id and the highest sequence among some sessions. A key that exceeds either belongs to none of them.
@@ -84,11 +91,14 @@ impl Spread {
     /// Returns the only shard that may create a task, or `None` if each may. The result must never change, because
     /// apply depends on it.
     ///
-    /// All idempotency and ordering keys stay in the home: a task can have one of each kind, and must meet the other
-    /// tasks of both.
+    /// The idempotency and ordering keys of producers stay in the home: a task can have one of each kind, and must meet
+    /// the other tasks of both.
     pub fn shard_for(&self, create: &Create<'_>) -> Option<ShardId> {
         if self.has_returned() || has_ordering_key(create) {
             return Some(self.home);
+        }
+        if let Some(shard) = self.shard_of_import(create).filter(|_| self.moves == 0) {
+            return Some(shard);
         }
         let is_later = |key: &SessionKey| key.session > self.last_session || key.sequence > self.last_sequence;
         create.key.map(|_| session_of(create).filter(is_later).map_or(self.home, |key| self.shard_of_session(key)))
@@ -97,8 +107,14 @@ impl Spread {
     /// Returns the other shard that may have created a task of the home before the last move.
     pub fn former_shard(&self, create: &Create<'_>) -> Option<ShardId> {
         let can_have_moved = self.moves > 0 && !has_ordering_key(create) && self.shard_for(create) == Some(self.home);
-        let key = can_have_moved.then(|| session_of(create))??;
-        Some(self.shard_of_session(key)).filter(|shard| *shard != self.home)
+        let of_key = || session_of(create).map(|key| self.shard_of_session(key)).or(self.shard_of_import(create));
+        can_have_moved.then(of_key)?.filter(|shard| *shard != self.home)
+    }
+
+    fn shard_of_import(&self, create: &Create<'_>) -> Option<ShardId> {
+        let CreationKey::Ordinary(key) = create.key.filter(|_| self.divides_imports)? else { return None };
+        key.text.strip_prefix(IMPORT_PREFIX)?.parse::<TaskId>().ok()?;
+        Some(ShardId((u128::from_be_bytes(key.scope) % u128::from(self.shards)) as u16))
     }
 
     fn shard_of_session(&self, SessionKey { session, sequence, .. }: SessionKey) -> ShardId {
@@ -180,8 +196,14 @@ impl QueuePart {
 mod tests {
     use super::*;
 
-    const SPREAD: Spread =
-        Spread { home: ShardId(1), shards: 4, last_session: [5; 16], last_sequence: 1_000, moves: 0 };
+    const SPREAD: Spread = Spread {
+        home: ShardId(1),
+        shards: 4,
+        last_session: [5; 16],
+        last_sequence: 1_000,
+        moves: 0,
+        divides_imports: false,
+    };
 
     fn shards(session: u8, sequences: [u64; 5]) -> [u16; 5] {
         sequences.map(|sequence| {

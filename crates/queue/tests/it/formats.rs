@@ -519,7 +519,14 @@ fn operations() {
         Op::Mirror(Mirror {
             tenant: "acme",
             command: "mail",
-            spread: Spread { home: base::ShardId(1), shards: 4, last_session: [7; 16], last_sequence: 300, moves: 0 },
+            spread: Spread {
+                home: base::ShardId(1),
+                shards: 4,
+                last_session: [7; 16],
+                last_sequence: 300,
+                moves: 0,
+                divides_imports: false,
+            },
             policy: Some(QueuePolicy { spread: Some(4), ..QueuePolicy::default() }.into()),
             pause: Some(MirroredPause { remaining: Some(Millis(300)), reason: "repair", by: "ann" }),
         }),
@@ -548,7 +555,14 @@ fn operations() {
         Op::Mirror(Mirror {
             tenant: "acme",
             command: "mail",
-            spread: Spread { home: base::ShardId(1), shards: 4, last_session: [7; 16], last_sequence: 300, moves: 3 },
+            spread: Spread {
+                home: base::ShardId(1),
+                shards: 4,
+                last_session: [7; 16],
+                last_sequence: 300,
+                moves: 3,
+                divides_imports: true,
+            },
             policy: None,
             pause: None,
         }),

@@ -12,7 +12,7 @@ use queue::idempotency::SessionKey;
 use queue::op::{Create, SetPolicy};
 use queue::queue_policy::QueuePolicy;
 use queue::spread::{Mirror, QueuePart, SPREAD_QUEUES_MAX, Spread, Way, way_of};
-use queue::{Op, Outcome, QueueMachine, Rejection, codec};
+use queue::{Op, Outcome, QueueMachine, Rejection, TaskId, TaskKey, codec};
 
 use crate::support::{INFO, Shard};
 
@@ -38,7 +38,14 @@ fn a_restore_undoes_a_later_spreading() {
     assert_eq!(refusal(&shard, &own), None);
     assert_eq!(refusal(&shard, &foreign), Some(Outcome::Rejected(Rejection::WrongShard)));
 
-    let spread = Spread { home: ShardId(1), shards: 2, last_session: [0; 16], last_sequence: 0, moves: 0 };
+    let spread = Spread {
+        home: ShardId(1),
+        shards: 2,
+        last_session: [0; 16],
+        last_sequence: 0,
+        moves: 0,
+        divides_imports: false,
+    };
     shard.apply(&Op::Mirror(Mirror { tenant: "t", command: &foreign, spread, policy: None, pause: None }));
     assert_eq!(refusal(&shard, &foreign), None);
 }
@@ -63,7 +70,8 @@ fn part_of(shard: &Shard) -> Option<Arc<QueuePart>> {
 
 /// Goal: a key creates one task, however the queue moves, its mirrors lag and nodes use what they once knew.
 #[test]
-fn a_session_key_creates_one_task_in_all_shards() {
+fn a_key_of_a_session_or_an_import_creates_one_task_in_all_shards() {
+    let mut imported_elsewhere = 0;
     for seed in 0..200 {
         let mut rng = SplitMix::new(seed);
         let mut shards = [0, 1].map(|number| Shard::numbered(ShardId(number)));
@@ -71,7 +79,7 @@ fn a_session_key_creates_one_task_in_all_shards() {
         let (mut mirrors, mut views) = (VecDeque::new(), vec![[None, None]]);
         let (mut created, mut asked) = (BTreeMap::new(), BTreeMap::new());
         for step in 0..300 {
-            if rng.one_in(15) {
+            if rng.one_in(15) || (step == 0 && seed % 2 == 0) {
                 let policy =
                     Some(Arc::new(QueuePolicy { spread: Some(2 * rng.below(2) as u16), ..Default::default() }));
                 shards[0].apply(&Op::SetPolicy(SetPolicy { tenant: "t", command: "q", policy, version: None, by: "" }));
@@ -83,7 +91,11 @@ fn a_session_key_creates_one_task_in_all_shards() {
             views.push([part_of(&shards[0]), part_of(&shards[1])]);
             let sequence = 1 + 128 * rng.below(2 + step / 20);
             let key = SessionKey { session: [rng.below(3) as u8; 16], sequence, floor: 1 };
-            let (name, mut create) = (key.to_string(), Create::new("t", "q", b"1").in_session(key));
+            let is_imported = rng.one_in(3);
+            let source = TaskId::new(Incarnation(7), ShardId(0), TaskKey(sequence));
+            let name = if is_imported { format!("import:{source}") } else { key.to_string() };
+            let (text, create) = (name.clone(), Create::new("t", "q", b"1"));
+            let mut create = if is_imported { create.keyed(&text) } else { create.in_session(key) };
             let view = if rng.one_in(2) { views.len() - 1 } else { rng.below(views.len() as u64) as usize };
             let (spread, way) = match &views[view] {
                 [Some(home), Some(other)] if home.spread == other.spread => {
@@ -97,7 +109,10 @@ fn a_session_key_creates_one_task_in_all_shards() {
             }
             let shard = if let Way::To(shard) | Way::Ask(shard) = way { usize::from(shard.0) } else { 0 };
 
-            match shards[shard].apply(&Op::Create(create)) {
+            let outcome = shards[shard].apply(&Op::Create(create));
+
+            imported_elsewhere += usize::from(is_imported && shard == 1 && matches!(outcome, Outcome::Created(_)));
+            match outcome {
                 Outcome::Created(task) => assert_eq!(created.insert(name, task.id), None, "seed {seed}, step {step}"),
                 Outcome::Replayed(task) => assert_eq!(created[&name], task, "seed {seed}, step {step}"),
                 _ if matches!(way, Way::Ask(_)) => asked.extend(spread.map(|spread| (name, spread))),
@@ -105,4 +120,5 @@ fn a_session_key_creates_one_task_in_all_shards() {
             }
         }
     }
+    assert!(imported_elsewhere > 0, "imports use all shards");
 }

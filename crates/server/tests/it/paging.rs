@@ -123,22 +123,19 @@ async fn keys_on_disk_behave_like_the_others() {
         let key = number.to_string();
         json!({"command": "mail", "payload": number, "fairnessKey": "flood", "idempotencyKey": key})
     };
-    let set_policy = async |client: &Client, policy: Value| {
-        client.send("PUT", "/v1/codeq/admin/topics/mail", Some(policy.to_string().as_bytes())).await
-    };
     let server = Running::start(with_budget(None)).await;
     let client = server.client();
     let general = client.post("/tasks/batch", json!({"tasks": Value::from_iter((0..100).map(task))})).await.expect(200);
-    set_policy(&client, json!({"idempotencyWindowSeconds": 3_600, "limits": {"maxPendingPerKey": TASKS}}))
-        .await
-        .expect(201);
+    let policy = json!({"idempotencyWindowSeconds": 3_600, "limits": {"maxPendingPerKey": TASKS}});
+    client.send("PATCH", "/v1/codeq/admin/topics/mail", Some(policy.to_string().as_bytes())).await.expect(201);
     let own = client.post("/tasks/batch", json!({"tasks": Value::from_iter((100..TASKS).map(task))})).await.expect(200);
     server.stop().await;
 
-    for budget in [Some(TINY_BUDGET), None] {
+    // With enough memory, a start keeps the first 256 tasks of a queue.
+    for (budget, least) in [(Some(TINY_BUDGET), 250.0), (None, 40.0)] {
         let server = Running::start(with_budget(budget)).await;
         let client = server.client();
-        until("the flood is on disk", || client.metric(PAGED), |paged| *paged > 250.0).await;
+        until("the flood is on disk", || client.metric(PAGED), |paged| *paged > least).await;
         for (number, created) in [(90, &general["results"][90]), (290, &own["results"][190])] {
             assert_eq!(client.post("/tasks", task(number)).await.expect(202)["id"], created["task"]["id"]);
         }

@@ -162,6 +162,30 @@ async fn until_noted(client: &Client, id: &str, name: &str, count: usize) -> Val
     until(name, found, |found| found.len() >= count).await.swap_remove(count - 1)
 }
 
+/// Goal: the other cluster has announced the end of an imported dead letter, so only its next end calls the webhook.
+#[tokio::test]
+async fn an_imported_dead_letter_calls_back_only_after_a_redrive() {
+    let server = Running::start(with_loopback(settings())).await;
+    let client = server.client();
+    let mut receiver = Receiver::start(&[204]).await;
+    let task = json!({"command": "mail", "payload": 1, "webhook": receiver.url, "idempotencyKey": "k"});
+    let delayed = json!({"command": "mail", "payload": 2, "delaySeconds": 5});
+    let letters = json!({"deadLetters": [{"task": task, "attempts": 2, "error": "no"}, {"task": delayed}]});
+
+    let first = client.post("/dlq/import", letters.clone()).await.expect(200);
+    let second = client.post("/dlq/import", letters).await.expect(200);
+
+    let id = text(&first["results"][0], "id");
+    assert_eq!(first["results"][1]["field"], "deadLetters[1].task.runAt");
+    assert_eq!(second["results"][0], json!({"id": id, "replayed": true}));
+    let dead = client.task(id).await;
+    assert_eq!((text(&dead, "state"), text(&dead, "error"), &dead["attempts"]), ("DEAD", "no", &json!(2)));
+    client.post(&format!("/tasks/{id}/redrive"), json!({})).await.expect(200);
+    complete(&client, id).await;
+    assert_eq!(text(&receiver.call().await.body, "status"), "COMPLETED");
+    server.stop().await;
+}
+
 /// Goal: the receiver gets the result of a task with all headers, also after failed tries, and the outcome is in the
 /// history and in the metrics once.
 #[tokio::test]

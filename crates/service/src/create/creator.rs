@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::v1::DeadLetterBody;
 use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ScheduleTime, ShardId};
 use cluster::Freshness;
@@ -12,6 +13,7 @@ use queue::outcome::Created;
 use queue::{Payload, Rejection, State, TaskId, TaskView};
 
 use crate::caller::Caller;
+use crate::create::dead_letter::arriving_dead;
 use crate::create::new_task::NewTask;
 use crate::create::own_values::OwnValues;
 use crate::create::routing::{Creations, Router};
@@ -32,6 +34,7 @@ pub struct TaskCreator {
     shards: Shards,
     limits: Limits,
     default_max_attempts: u32,
+    error_bytes_max: usize,
     router: Router,
 }
 
@@ -84,6 +87,7 @@ impl TaskCreator {
             shards: shards.clone(),
             limits: shared.settings.limits,
             default_max_attempts: shared.settings.policy.max_attempts,
+            error_bytes_max: shared.settings.policy.error_bytes_max,
             router: Router {
                 shards: shards.clone(),
                 webhooks: WebhookGate::new(shared, shards),
@@ -150,6 +154,25 @@ impl TaskCreator {
         }
         self.shards.versions().require(create.since())?;
         Ok(trace.add_to(create))
+    }
+
+    /// Converts a task to the operation that adds it as the dead letter `body`.
+    ///
+    /// # Errors
+    /// The task is invalid, also for a dead letter, or a member is older than 0.6.
+    pub fn check_dead<'a>(
+        &self,
+        caller: Caller<'a>,
+        mut task: NewTask<'a>,
+        body: &DeadLetterBody<'_>,
+        trace: &TraceContext,
+    ) -> ApiResult<Create<'a>> {
+        let now = self.shards.now();
+        // A redrive would remove such an expiry too.
+        task.options.expires_at.take_if(|time| time.parse().is_some_and(|time| time <= now));
+        let create = arriving_dead(self.check_at(now, caller, task, trace)?, body, self.error_bytes_max)?;
+        self.shards.versions().require(create.since())?;
+        Ok(create)
     }
 
     /// Creates a task, or returns the first task of its idempotency key.

@@ -3,6 +3,7 @@
 //! A shard knows only the leases of its own queues. Therefore each shard enforces a part of each limit, and the parts
 //! add up to the limit.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::v1::resources::LIMIT_MAX;
@@ -33,6 +34,16 @@ pub struct LimitsChange<'a> {
 }
 
 impl Tenants {
+    /// Lists the tenants that have a queue, a schedule, a limit or a quota.
+    pub async fn list(&self, options: &ReadOptions) -> ApiResult<Observed<v1::TenantList>> {
+        self.shards.check_running()?;
+        let reading = options.reading(&self.shards, Consistency::Linearizable)?;
+        Ok(reading.read_all(queries::tenants).await?.map(|parts| {
+            let names: BTreeSet<_> = parts.into_iter().flatten().collect();
+            v1::TenantList { tenants: names.iter().map(|name| v1::Tenant { tenant_id: name.to_string() }).collect() }
+        }))
+    }
+
     /// Reads the limits of a tenant.
     pub async fn limits(&self, tenant: &str, options: &ReadOptions) -> ApiResult<Observed<v1::TenantLimits>> {
         check_tenant(tenant)?;

@@ -7,8 +7,9 @@ use base::{Millis, ShardId};
 use queue::op::{Create, CreationKey, SetPolicy};
 use queue::queue_policy::QueuePolicy;
 use queue::spread::{Mirror, MirroredPause, SessionMarks, Spread};
-use queue::{Op, Outcome, Rejection};
+use queue::{Op, Outcome, Rejection, TaskId};
 
+use super::options::idempotency_key;
 use super::state::{Model, Queue};
 
 fn needs_one_shard(rules: &QueuePolicy) -> bool {
@@ -23,8 +24,9 @@ impl<'a> Model<'a> {
     pub(super) fn check_shard(&self, create: &Create<'a>) -> Result<(), Rejection> {
         let Some(spread) = self.spread.get(&(create.tenant, create.command)) else { return Ok(()) };
         let options = create.options.as_deref();
+        let has_ordering_key = options.is_some_and(|all| all.ordering_key.is_some());
         let session = match create.key {
-            Some(CreationKey::Session { key, .. }) if options.is_none_or(|all| all.ordering_key.is_none()) => Some(key),
+            Some(CreationKey::Session { key, .. }) if !has_ordering_key => Some(key),
             _ => None,
         };
         let of_session = session.map(|key| {
@@ -33,21 +35,31 @@ impl<'a> Model<'a> {
             let first = mix_all(&[(id >> 64) as u64, id as u64]);
             ShardId((first.wrapping_add(count / 128) % u64::from(spread.shards)) as u16)
         });
+        let of_import = match create.key {
+            Some(CreationKey::Ordinary(key)) if spread.divides_imports && !has_ordering_key => {
+                let is_import = key.text.strip_prefix("import:").is_some_and(|id| id.parse::<TaskId>().is_ok());
+                is_import.then(|| ShardId((u128::from_be_bytes(key.scope) % u128::from(spread.shards)) as u16))
+            }
+            _ => None,
+        };
         let is_new =
             session.is_some_and(|key| key.session > spread.last_session || key.sequence > spread.last_sequence);
-        let has_keys = create.key.is_some() || options.is_some_and(|all| all.ordering_key.is_some());
-        let shard = match of_session {
+        let shard = match (of_session, of_import) {
             _ if spread.moves % 2 == 1 => spread.home,
-            Some(shard) if is_new => shard,
-            _ if has_keys => spread.home,
+            (Some(shard), _) if is_new => shard,
+            (_, Some(shard)) if spread.moves == 0 => shard,
+            _ if create.key.is_some() || has_ordering_key => spread.home,
             _ => self.shard,
         };
-        // After a move, the shard of the session may have the task.
-        let needs_proof = spread.moves > 0 && of_session.is_some_and(|former| former != shard);
+        // After a move, the shard of the key may have the task.
+        let needs_proof = spread.moves > 0 && of_session.or(of_import).is_some_and(|former| former != shard);
         let has_proof = options.is_some_and(|all| all.absent_after_moves == Some(spread.moves));
         let is_repeat = match self.answer_of_session(create) {
             Some(answer) => answer.is_ok() || spread.moves > 0,
-            None => false,
+            None => {
+                let queue = (create.tenant, create.command);
+                spread.moves > 0 && idempotency_key(create).is_some_and(|key| self.bound.contains_key(&(queue, key)))
+            }
         };
         if is_repeat || (shard == self.shard && (has_proof || !needs_proof)) {
             Ok(())
@@ -92,9 +104,10 @@ impl<'a> Model<'a> {
         if shards < 2 || self.spread.contains_key(&queue) {
             return false;
         }
-        self.open(queue);
+        let divides_imports = self.open(queue).totals.created == 0 && self.has_adopted;
         let (last_session, last_sequence) = self.highest_session(queue.0);
-        self.spread.insert(queue, Spread { home: self.shard, shards, last_session, last_sequence, moves: 0 });
+        self.spread
+            .insert(queue, Spread { home: self.shard, shards, last_session, last_sequence, moves: 0, divides_imports });
         true
     }
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use base::rng::SplitMix;
-use base::{Millis, ScheduleTime, ShardId};
+use base::{Incarnation, Millis, ScheduleTime, ShardId};
 use queue::idempotency::SessionKey;
 use queue::op::{Create, ReadyAt};
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::OwnBackoff;
 use queue::spread::Spread;
-use queue::{BackoffPolicy, Op, Outcome, Rejection, codec};
+use queue::{BackoffPolicy, Op, Outcome, Rejection, TaskId, TaskKey, codec};
 
 use crate::clients::requests::payload;
 use crate::clients::state::Requester;
@@ -51,6 +51,7 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
     let (tenant, command, shard) = world.some_queue();
     let tenant = tenant.as_str();
     let command = command.as_str();
+    let imports = world.may_spread(command);
     let options = &world.options;
     let time = world.time;
     let clients = &mut world.clients;
@@ -70,12 +71,14 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
         clients.keys += 1;
         // Several creations share some of the keys.
         let text = &*format!("k{}", if rng.one_in(10) { rng.below(5) } else { clients.keys + 5 });
+        let import_key = format!("import:{}", TaskId::new(Incarnation(1), ShardId(0), TaskKey(clients.keys)));
         let is_keyed = happens(rng, options.keyed);
         let options = rare(rng, is_keyed, options.floods > 0);
         let create = Create { tenant, command, priority, payload, schedule, webhook, max_attempts, key: None, options };
         let has_mode = create.options.as_ref().is_some_and(|options| options.idempotency_mode.is_some());
         let create = match is_keyed {
             true if clients.keys.is_multiple_of(3) && !has_mode => create.in_session(session_key(by, clients.keys)),
+            true if clients.keys % 3 == 1 && !has_mode && imports => create.keyed(&import_key),
             true => create.keyed(text),
             false => create,
         };

@@ -1,9 +1,10 @@
 //! Fills nodes that have little memory with a backlog, measures their memory and their start, and drains them while
 //! leaders are killed. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `queue` (the clients), `requests`, `middle`. An upgrade scenario and the benchmarks use the
-//! same clients.
+//! Reading order: `queue` (the clients), `requests`, `keys`, `middle`. An upgrade scenario and the benchmarks use
+//! the same clients.
 
+mod keys;
 mod middle;
 mod queue;
 mod requests;
@@ -16,6 +17,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use harness::PATIENCE;
 
+pub use crate::backlog::keys::Keys;
 pub use crate::backlog::queue::{Queue, Shape};
 use crate::backlog::requests::{DELAY, DiskFull};
 pub use crate::backlog::requests::{paged_tasks, wait_until_paged};
@@ -25,6 +27,12 @@ pub use crate::nodes::{Nodes, Start};
 const NAME: &str = "backlog";
 
 const TASKS: u64 = 10_000_000;
+
+/// The number of customers with one task each, beside the one that floods the queue.
+const SMALL_CUSTOMERS: u64 = 1_000;
+
+/// The number of tasks whose creation is timed, at the beginning and at the end of a fill.
+const TIMED_TASKS: u64 = 100_000;
 
 /// The hard limit of each node's memory.
 pub const MEMORY_BYTES: u64 = 256 << 20;
@@ -41,9 +49,13 @@ const FIGURES: [&str; 3] =
 /// The options of a run.
 #[derive(Args)]
 pub struct BacklogOptions {
-    /// Number of tasks.
+    /// Number of tasks. With fairness or ordering keys, the default is three million.
     #[arg(long, default_value_t = TASKS, value_parser = clap::value_parser!(u64).range(20_000..))]
+    #[arg(default_value_ifs = [("keys", "fairness", "3000000"), ("keys", "ordering", "3000000")])]
     tasks: u64,
+    /// The key that each task has.
+    #[arg(long, value_enum, default_value_t = Keys::None)]
+    keys: Keys,
     /// Number of nodes: 1 or 3.
     #[arg(long, default_value_t = NODES)]
     nodes: usize,
@@ -79,7 +91,14 @@ fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     // A snapshot reports no progress, so the patience grows with its size.
     nodes.patience = PATIENCE * u32::try_from(1 + options.tasks / 1_000_000)?;
     nodes.start()?;
-    let queue = Queue::new(nodes.addrs(), NAME, Shape::half_delayed());
+    let shape = if options.keys == Keys::None { Shape::half_delayed() } else { Shape::plain(16, 1_000) };
+    let queue = Queue::new(nodes.addrs(), NAME, shape.with(options.keys));
+    if options.keys == Keys::Fairness {
+        // The flood has the first turn, and the next one after all others.
+        queue.add_early(0, 1, |_| "flood".to_owned())?;
+    }
+    let timed = TIMED_TASKS.min(options.tasks / 20);
+    let first_rate = creation_rate(&mut nodes, &queue, timed)?;
     let tenth = grow(&mut nodes, &queue, options.tasks / 10, options)?;
     let whole = grow(&mut nodes, &queue, options.tasks, options)?;
     let mut grown = Vec::new();
@@ -90,7 +109,15 @@ fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     if options.fill_only {
         return Ok(());
     }
-    nodes.watch("list, read, edit and cancel", &queue.servers, || middle::check(&queue))?;
+    let last_rate = creation_rate(&mut nodes, &queue, timed)?;
+    println!("creations per second: {first_rate:.0}, then {last_rate:.0}; ratio {:.2}", last_rate / first_rate);
+    println!("{}", queue.servers.ledger());
+    match options.keys {
+        Keys::None => nodes.watch("list, read, edit and cancel", &queue.servers, || middle::check(&queue))?.0,
+        Keys::Fairness => queue.add_early(1, SMALL_CUSTOMERS, |number| format!("customer-{number}"))?,
+        Keys::Ordering => {}
+        Keys::Idempotency => println!("{} repeated keys have returned their waiting tasks", queue.repeat_keys()?),
+    }
     if !options.no_backup {
         // The command also verifies the backup.
         let file = nodes.cluster.folder().within("backup.tar").display().to_string();
@@ -112,10 +139,21 @@ fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     }
     let (lost, _) = nodes.watch("drain", &queue.servers, || queue.drain())?;
     println!("each task was delivered once and in order; {lost} returned after a claim without a response");
-    // A tenth of a smaller backlog does not fill the caches.
-    let is_bounded = options.tasks >= TASKS;
+    if options.keys == Keys::Idempotency {
+        println!("{} repeated keys have returned their completed tasks", queue.repeat_keys()?);
+    }
+    // A tenth of a smaller backlog does not fill the caches. Tasks that wait behind a key keep some bytes in memory.
+    let is_bounded = options.tasks >= TASKS && matches!(options.keys, Keys::None | Keys::Idempotency);
     ensure!(grown.is_empty() || !is_bounded, "these ratios exceed {RATIO_MAX}: {}", grown.join("; "));
     Ok(())
+}
+
+/// Creates `count` tasks, and returns their number per second. The time includes their checkpoint.
+fn creation_rate(nodes: &mut Nodes, queue: &Queue, count: u64) -> Result<f64> {
+    let begun = Instant::now();
+    nodes.watch("fill", &queue.servers, || queue.fill(count, None))?;
+    nodes.save()?;
+    Ok(count as f64 / begun.elapsed().as_secs_f64())
 }
 
 /// Completes `count` tasks. After half of them, kills the leader and starts it again.

@@ -2,17 +2,18 @@
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::sync::OnceLock;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::backlog::requests::{self, CLAIM_COUNT, DELAY, DiskFull};
-use crate::connections::{Connection, Servers, while_progressing};
+use crate::backlog::keys::{self, Keys, Turns};
+use crate::backlog::requests::{self, CLAIM_COUNT, DELAY, DiskFull, KEY_DIGITS};
+use crate::connections::{Connection, Servers, lock, while_progressing};
 use crate::ledger::Claim;
 use crate::ledger::order::{DUE_TIMES, Place, READY};
 
@@ -28,6 +29,7 @@ pub struct Shape {
     /// A JSON member with a leading comma, or nothing.
     labels: String,
     is_half_delayed: bool,
+    keys: Keys,
     /// Tasks in a request.
     create_count: u64,
 }
@@ -35,7 +37,12 @@ pub struct Shape {
 impl Shape {
     /// Ready tasks without options, in requests of `create_count`.
     pub fn plain(payload_bytes: usize, create_count: u64) -> Shape {
-        Shape { payload_bytes, labels: String::new(), is_half_delayed: false, create_count }
+        Shape { payload_bytes, labels: String::new(), is_half_delayed: false, keys: Keys::None, create_count }
+    }
+
+    /// Gives each task a key.
+    pub fn with(self, keys: Keys) -> Shape {
+        Shape { keys, ..self }
     }
 
     /// Small tasks with three labels. Those of every second request are delayed.
@@ -62,6 +69,11 @@ pub struct Queue {
     /// What the ids of all tasks begin with.
     id_prefix: OnceLock<String>,
     was_empty: AtomicBool,
+    /// The number of tasks that were sent.
+    sent: AtomicU64,
+    turns: Mutex<Turns>,
+    /// With idempotency keys, the first task of each request, as it was sent.
+    firsts: Mutex<Vec<(String, Place)>>,
 }
 
 /// Requests that several clients share.
@@ -83,6 +95,9 @@ impl Queue {
             begun: OffsetDateTime::now_utc(),
             id_prefix: OnceLock::new(),
             was_empty: AtomicBool::new(false),
+            sent: AtomicU64::new(0),
+            turns: Mutex::new(Turns::new()),
+            firsts: Mutex::default(),
         }
     }
 
@@ -108,8 +123,19 @@ impl Queue {
             let is_delayed = self.shape.is_half_delayed && number % 2 == 1;
             // The order of the due times differs from that of the creation.
             let rank = if is_delayed { READY + DUE_TIMES - number / 2 % DUE_TIMES } else { READY };
-            self.create(connection, rank, count).map(ControlFlow::Continue)
+            self.create(connection, rank, count, |number| self.shape.keys.member(number)).map(ControlFlow::Continue)
         })
+    }
+
+    /// Creates ready tasks that the rules of fairness put before those of a fill. `key` gives their fairness keys.
+    pub(super) fn add_early(&self, rank: u64, count: u64, key: impl Fn(u64) -> String) -> Result<()> {
+        self.create(&mut self.servers.roaming(0), rank, count, |number| format!(r#","fairnessKey":"{}""#, key(number)))
+    }
+
+    /// Repeats a task of each request with idempotency keys, and returns their number.
+    pub(super) fn repeat_keys(&self) -> Result<usize> {
+        let firsts = lock(&self.firsts);
+        keys::repeat(&mut self.servers.roaming(0), &firsts).map(|()| firsts.len())
     }
 
     /// Claims and completes `tasks`, at most `rate` per second. Ends early if no task is ready. Returns their number.
@@ -127,6 +153,7 @@ impl Queue {
                 self.was_empty.store(true, SeqCst);
                 return Ok(ControlFlow::Break(()));
             };
+            claimed.ordered.iter().try_for_each(|(key, place)| lock(&self.turns).on_delivery(*key, *place))?;
             self.servers.ledger().on_claim(Claim { index: claimed.index, places: claimed.places, follows_empty });
             requests::complete(connection, &claimed.results).map(ControlFlow::Continue)
         })?;
@@ -156,6 +183,10 @@ impl Queue {
             "{delivered} tasks were delivered and {cancelled} cancelled, but the queue counts {enqueued} new and \
              {completed} completed ones"
         );
+        if self.shape.keys == Keys::Ordering {
+            // Different keys have no order, and that within each was checked on delivery.
+            return Ok(0);
+        }
         ledger.check_order(|place| requests::first_claim(&mut connection, &self.path_of(place)))
     }
 
@@ -214,11 +245,22 @@ impl Queue {
         failure.into_inner().map_or(Ok(()), Err)
     }
 
-    /// Sends equal tasks until `count` are acknowledged.
-    fn create(&self, connection: &mut Connection<'_>, rank: u64, mut count: u64) -> Result<()> {
-        let (task, begun) = (self.task(rank)?, Instant::now());
+    /// Sends tasks until `count` are acknowledged. `key` returns the JSON member for the number of a task.
+    fn create(
+        &self,
+        connection: &mut Connection<'_>,
+        rank: u64,
+        mut count: u64,
+        key: impl Fn(u64) -> String,
+    ) -> Result<()> {
+        let (task, begun) = (self.template(rank)?, Instant::now());
         let created = while_progressing(|| {
-            let created = requests::create(connection, &task, rank, count)?;
+            let first = self.sent.fetch_add(count, SeqCst);
+            let tasks: Vec<String> = (first..first + count).map(|number| task(number, &key(number))).collect();
+            let created = requests::create(connection, &tasks.join(","), rank, count)?;
+            if self.shape.keys == Keys::Idempotency && created.refusal.is_none() {
+                lock(&self.firsts).extend(created.places.iter().next().map(|id| (tasks[0].clone(), Place(id))));
+            }
             if let Some(prefix) = created.id_prefix {
                 self.id_prefix.get_or_init(|| prefix);
             }
@@ -237,12 +279,18 @@ impl Queue {
         created.with_context(|| format!("the fill has ended: {}", self.servers.ledger()))
     }
 
-    /// Returns a task as JSON. Its payload begins with its rank.
-    fn task(&self, rank: u64) -> Result<String> {
+    /// Returns what writes a task as JSON, from its number and its key. The payload begins with the rank, and with the
+    /// number of an ordering key.
+    fn template(&self, rank: u64) -> Result<impl Fn(u64, &str) -> String> {
         let (queue, labels) = (&self.servers.queue, &self.shape.labels);
         let due = self.begun + DELAY + Duration::from_secs(rank);
         let run_at = if rank > READY { format!(r#","runAt":"{}""#, due.format(&Rfc3339)?) } else { String::new() };
         let filling = "x".repeat(self.shape.payload_bytes - 3);
-        Ok(format!(r#"{{"command":"{queue}","payload":"{rank}{filling}"{labels}{run_at}}}"#))
+        let is_ordered = self.shape.keys == Keys::Ordering;
+        Ok(move |number, key: &str| {
+            let turn = if is_ordered { format!("{:0KEY_DIGITS$}", Keys::ordering_key(number)) } else { String::new() };
+            let filling = &filling[turn.len()..];
+            format!(r#"{{"command":"{queue}","payload":"{rank}{turn}{filling}"{labels}{run_at}{key}}}"#)
+        })
     }
 }

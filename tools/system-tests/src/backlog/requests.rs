@@ -19,6 +19,9 @@ use crate::ledger::order::{ID_BYTES, ID_PREFIX_BYTES, Place};
 /// The highest value of `limits.batchClaim`.
 pub(super) const CLAIM_COUNT: u64 = 100;
 
+/// The length of the number of an ordering key, which follows the rank in a payload.
+pub(super) const KEY_DIGITS: usize = 4;
+
 /// The length of delays and leases. No run lasts this long, so only the test ends them.
 pub(super) const DELAY: Duration = Duration::from_secs(12 * 3_600);
 
@@ -52,11 +55,13 @@ pub(super) struct Claimed {
     pub(super) places: Ids,
     /// A JSON object for each task, which completes it.
     pub(super) results: Vec<String>,
+    /// The tasks whose payloads name an ordering key, each with the number of that key.
+    pub(super) ordered: Vec<(usize, Place)>,
 }
 
-/// Sends `count` copies of a task.
-pub(super) fn create(connection: &mut Connection<'_>, task: &str, rank: u64, count: u64) -> Result<Created> {
-    let body = format!(r#"{{"tasks":[{}{task}]}}"#, format!("{task},").repeat(count as usize - 1));
+/// Sends `count` tasks, which are JSON objects with commas between them.
+pub(super) fn create(connection: &mut Connection<'_>, tasks: &str, rank: u64, count: u64) -> Result<Created> {
+    let body = format!(r#"{{"tasks":[{tasks}]}}"#);
     let repeats = connection.repeats;
     let answer = send(connection, "/v1/codeq/tasks/batch", &body)?;
     let mut created = Created { doubtful: (connection.repeats - repeats) * count, ..Created::default() };
@@ -84,21 +89,25 @@ pub(super) fn claim(connection: &mut Connection<'_>, queue: &str, count: u64) ->
         return Ok(None);
     }
     let before_payload = format!(r#"","command":"{queue}","payload":""#);
-    let (mut places, mut results) = (Ids::default(), Vec::new());
+    let (mut places, mut results, mut ordered) = (Ids::default(), Vec::new(), Vec::new());
     for task in objects(&answer, r#""id":""#)? {
         let read = || {
             let (id, rest) = task.split_at_checked(ID_BYTES)?;
-            let rank = rest.strip_prefix(before_payload.as_str())?.chars().next()?.to_digit(10)?;
+            let payload = rest.strip_prefix(before_payload.as_str())?;
+            let rank = payload.chars().next()?.to_digit(10)?;
+            let key = payload.get(1..=KEY_DIGITS).and_then(|digits| digits.parse::<usize>().ok());
             // The name of the token has the last capital T before the labels.
             let token = rest.rsplit('T').find_map(|part| part.strip_prefix(r#"oken":""#))?.split_once('"')?.0;
-            Some((id, rank, token))
+            Some((id, rank, key, token))
         };
-        let (id, rank, token) = read().with_context(|| format!("cannot read the claimed task {task}"))?;
-        places.push(Place::new(rank.into(), id)?.0);
+        let (id, rank, key, token) = read().with_context(|| format!("cannot read the claimed task {task}"))?;
+        let place = Place::new(rank.into(), id)?;
+        places.push(place.0);
+        ordered.extend(key.map(|key| (key, place)));
         results.push(format!(r#"{{"taskId":"{id}","leaseToken":"{token}","status":"COMPLETED","result":{{}}}}"#));
     }
     ensure!(!results.is_empty(), "a claim returned {answer}");
-    Ok(Some(Claimed { index: index_in(answer.header("codeq-position"))?, places, results }))
+    Ok(Some(Claimed { index: index_in(answer.header("codeq-position"))?, places, results, ordered }))
 }
 
 /// Sends results until all their tasks have ended.

@@ -108,6 +108,10 @@ impl Ids {
         other.runs.iter().for_each(|run| self.push_run(run.clone()));
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Id> {
+        self.runs.iter().cloned().flatten()
+    }
+
     pub(crate) fn count(&self) -> u64 {
         self.count
     }

@@ -1,16 +1,18 @@
 //! `codeq export`. It only reads from the cluster.
 //!
-//! Pauses come first in the file, so that the tasks of a paused queue are never claimed. Policies follow the tasks, so
-//! that their limits and tiers do not refuse or change tasks that the source has accepted. Schedules come last.
+//! Pauses come first in the file, so that the tasks of a paused queue are never claimed. A policy follows the live
+//! tasks, so that its limits and tiers do not refuse or change tasks that the source has accepted. Dead letters follow
+//! the policy, which decides their retention. Then come the schedules, and last the limits and quotas of tenants.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use api::v1::Topic;
 use api::v1::resources::{self, Queue, Whoami};
+use api::v1::{TenantList, Topic};
 use clap::Args;
 use client::{AnyRequest, Client, Error};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
@@ -18,8 +20,9 @@ use crate::interrupt::Notice;
 use crate::output;
 use crate::pipes::{is_stdout, stdout};
 use crate::remote::endpoint::EndpointArgs;
+use crate::remote::tokens::Side;
 use crate::tasks::call::{CommandError, call};
-use crate::tasks::moving::file::{JsonText, Line, Schedule, Writer};
+use crate::tasks::moving::file::{FORMAT_ALL, FORMAT_LIVE, Fields, JsonText, LimitKind, Line, Schedule, Writer};
 use crate::tasks::moving::queue_export::{QueueExport, has_changed, live_tasks};
 use crate::tasks::moving::source_task::copy;
 use crate::tasks::pages::{Pages, parse};
@@ -28,6 +31,9 @@ use crate::tasks::received::{Members, ReceivedTask};
 /// The fields of a schedule beside its task.
 const RULE: [&str; 8] = ["cron", "intervalSeconds", "timeZone", "missed", "overlap", "batch", "startAt", "endAt"];
 
+/// Stands for all tenants in a request, and for the default in a quota.
+pub(super) const ALL_TENANTS: &str = "*";
+
 #[derive(Args)]
 pub(crate) struct ExportArgs {
     /// File to create, in the JSON Lines format. It must not exist. `-` means standard output.
@@ -35,6 +41,12 @@ pub(crate) struct ExportArgs {
     /// Export only this queue. Can be given several times.
     #[arg(long = "queue", value_name = "QUEUE")]
     queues: Vec<String>,
+    /// Export dead letters too. Importing them needs version 0.6.
+    #[arg(long)]
+    dead_letters: bool,
+    /// Export all tenants, with their dead letters, limits and quotas. For operators of a cluster of version 0.6.
+    #[arg(long, conflicts_with = "queues")]
+    all_tenants: bool,
     /// Export leased tasks, tasks of batches and binary payloads as far as possible, with a warning for each.
     #[arg(long)]
     force: bool,
@@ -43,20 +55,93 @@ pub(crate) struct ExportArgs {
 }
 
 pub(crate) fn export(args: &ExportArgs) -> ExitCode {
-    call(&args.endpoint, |client| async move {
+    let endpoint = if args.all_tenants { &args.endpoint.for_tenant(ALL_TENANTS) } else { &args.endpoint };
+    call(endpoint, |client| async move {
+        let tenants = if args.all_tenants { Some(list_tenants(&client).await?) } else { None };
         check_reads_all(&client, &args.queues).await?;
+        let format = if args.all_tenants || args.dead_letters { FORMAT_ALL } else { FORMAT_LIVE };
         if is_stdout(&args.file) {
-            return Export { client: &client, args }.write(Writer::begin(stdout()?)?).await;
+            return write_file(&client, args, tenants, Writer::begin(stdout()?, format)?).await;
         }
-        let file = Writer::create(&args.file)?;
+        let file = Writer::create(&args.file, format)?;
         let _notice = Notice::new(format!("{} is incomplete; delete it and repeat the command", args.file.display()));
-        let written = Export { client: &client, args }.write(file).await;
+        let written = write_file(&client, args, tenants, file).await;
         if written.is_err() {
             // If this fails too, the import refuses the file because it has no end.
             let _ = std::fs::remove_file(&args.file);
         }
         written
     })
+}
+
+async fn list_tenants(client: &Client) -> Result<Vec<String>, CommandError> {
+    let list: TenantList = match client.send(AnyRequest::get("/v1/codeq/tenants")).await {
+        Err(Error::Refused(refusal)) if refusal.status == 404 => {
+            let why = "this server cannot list its tenants; upgrade it to 0.6, or export each tenant with --tenant";
+            return Err(anyhow::anyhow!(why).into());
+        }
+        answer => answer?.json()?,
+    };
+    Ok(list.tenants.into_iter().map(|tenant| tenant.tenant_id).collect())
+}
+
+/// Writes `tenants`, or else the tenant of `client`.
+async fn write_file(
+    client: &Client,
+    args: &ExportArgs,
+    tenants: Option<Vec<String>>,
+    mut file: Writer,
+) -> Result<(), CommandError> {
+    let staying = match tenants {
+        None => {
+            Export { client, args }.write(&mut file).await?;
+            "subscriptions, and the limits and quota of the tenant"
+        }
+        Some(tenants) => {
+            for name in &tenants {
+                file.write(&Line::Tenant { name: name.clone() })?;
+                let client = &args.endpoint.for_tenant(name).client(Side::Producer)?;
+                let written = Export { client, args }.write(&mut file).await;
+                written.inspect_err(|_| output::note(&format!("note: the export has stopped at the tenant {name}")))?;
+            }
+            for tenant in tenants.iter().map(String::as_str).chain([ALL_TENANTS]) {
+                write_limits(client, tenant, &mut file).await?;
+            }
+            "subscriptions and values"
+        }
+    };
+    let counts = file.finish()?;
+    let report = if is_stdout(&args.file) { output::note } else { output::data };
+    let (tasks, policies, schedules, others) =
+        (counts.tasks, counts.policies, counts.schedules, counts.of_format_all());
+    report(&format!("exported: tasks {tasks}, policies {policies}, schedules {schedules}{others}"));
+    let ended = if args.all_tenants || args.dead_letters { "other ended tasks" } else { "ended tasks" };
+    output::note(&format!("note: imported tasks get new IDs; {ended}, histories, batches, {staying} do not move"));
+    Ok(())
+}
+
+/// Writes the limits and quotas that are set for a tenant, or as the default for all.
+async fn write_limits(client: &Client, tenant: &str, file: &mut Writer) -> Result<(), CommandError> {
+    for kind in [LimitKind::Running, LimitKind::Quota, LimitKind::Storage] {
+        if kind == LimitKind::Running && tenant == ALL_TENANTS {
+            continue;
+        }
+        let answer = client.send(AnyRequest::get(&kind.path(tenant))).await?;
+        let values: Fields = match kind {
+            LimitKind::Running => answer.json()?,
+            LimitKind::Quota | LimitKind::Storage => answer.json::<OwnQuota>()?.own,
+        };
+        if !values.is_empty() {
+            file.write(&Line::Limits { tenant: tenant.into(), kind, values })?;
+        }
+    }
+    Ok(())
+}
+
+/// The part of a quota that does not come from the default.
+#[derive(Deserialize)]
+struct OwnQuota {
+    own: Fields,
 }
 
 /// Refuses a token whose lists would lack exported queues, or their payloads. `queues` is empty for all.
@@ -93,13 +178,14 @@ async fn check_reads_all(client: &Client, queues: &[String]) -> Result<(), Comma
     Err(anyhow::anyhow!(why).into())
 }
 
+/// The export of one tenant.
 struct Export<'a> {
     client: &'a Client,
     args: &'a ExportArgs,
 }
 
 impl Export<'_> {
-    async fn write(&self, mut file: Writer) -> Result<(), CommandError> {
+    async fn write(&self, file: &mut Writer) -> Result<(), CommandError> {
         let queues = self.queues().await?;
         let policies = self.list::<Topic>("/v1/codeq/admin/topics", "topics", |topic| &topic.topic_name).await?;
         let schedules = self
@@ -112,14 +198,13 @@ impl Export<'_> {
         if let Some(name) = self.args.queues.iter().find(|name| !is_known(name)) {
             return Err(CommandError::NotFound(format!("error: the tenant has no queue {name}")));
         }
-        let mut tasks = 0;
+        let policies: BTreeMap<String, Members> =
+            policies.into_iter().map(|(topic, members)| (topic.topic_name, members)).collect();
         for queue in &queues {
-            tasks += self.write_queue(queue, &mut file).await?;
+            let policy = policies.get(&queue.command).map(|members| parse(members["policy"].get())).transpose()?;
+            self.write_queue(queue, policy, file).await?;
         }
         self.check_waiting().await?;
-        for (topic, members) in &policies {
-            file.write(&Line::Policy { queue: topic.topic_name.clone(), policy: parse(members["policy"].get())? })?;
-        }
         for (schedule, members) in &schedules {
             file.write(&Line::Schedule(Schedule {
                 queue: schedule.command.clone(),
@@ -130,15 +215,7 @@ impl Export<'_> {
                 counts_from_start: schedule.counts_from_start,
             }))?;
         }
-        self.check_unchanged(&queues).await?;
-        file.finish()?;
-        let report = if is_stdout(&self.args.file) { output::note } else { output::data };
-        report(&format!("exported: tasks {tasks}, policies {}, schedules {}", policies.len(), schedules.len()));
-        output::note(
-            "note: imported tasks get new IDs; ended tasks, histories, batches, subscriptions, and the limits and \
-             quota of the tenant do not move",
-        );
-        Ok(())
+        self.check_unchanged(&queues).await
     }
 
     /// Returns the items of a list that belong to the exported queues, each also with its original members.
@@ -161,8 +238,8 @@ impl Export<'_> {
         Ok(queues.into_iter().map(|(queue, _)| queue).collect())
     }
 
-    /// Writes the pause and the tasks of a queue, and returns the number of tasks.
-    async fn write_queue(&self, queue: &Queue, file: &mut Writer) -> Result<u64, CommandError> {
+    /// Writes the pause, the tasks and the policy of a queue.
+    async fn write_queue(&self, queue: &Queue, policy: Option<Fields>, file: &mut Writer) -> Result<(), CommandError> {
         let name = &queue.command;
         if queue.paused {
             file.write(&Line::Pause { queue: name.clone(), reason: queue.pause_reason.clone() })?;
@@ -170,15 +247,24 @@ impl Export<'_> {
         if let Some(end) = queue.paused_until {
             output::note(&format!("warning: the pause of {name} moves without its end, {end}"));
         }
-        if let dead @ 1.. = queue.dlq {
-            output::note(&format!("warning: the dead letters of {name} do not move ({dead}); redrive them first"));
-        }
-        if live_tasks(queue) == 0 {
-            return Ok(0);
+        let has_dead = self.args.dead_letters || self.args.all_tenants;
+        if let (dead @ 1.., false) = (queue.dlq, has_dead) {
+            output::note(&format!("warning: the dead letters of {name} do not move ({dead}); use --dead-letters"));
         }
         let directory =
             if is_stdout(&self.args.file) { std::env::temp_dir() } else { self.args.file.with_file_name(".") };
-        QueueExport::new(self.client, file, &directory, name, self.args.force)?.run().await
+        let mut export = QueueExport::new(self.client, file, &directory, name, self.args.force)?;
+        if live_tasks(queue) > 0 {
+            export.write_live().await?;
+        }
+        if let Some(policy) = policy {
+            export.file.write(&Line::Policy { queue: name.clone(), policy })?;
+        }
+        // A lease can have expired since the queue was read.
+        if has_dead && queue.dlq + queue.in_progress > 0 {
+            export.write_dead().await?;
+        }
+        Ok(())
     }
 
     /// Fails, or warns with `--force`, if tasks for the exported queues wait in batches.

@@ -2,7 +2,7 @@
 //!
 //! Payloads are stored as strings with their JSON text. They keep their exact bytes that way, including line breaks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -10,14 +10,18 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use api::time::Time;
+use client::path_segment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::output;
 
-/// The version of the file's format.
-const FORMAT: u32 = 1;
+/// The version of the format of a file with the live work of one tenant. Every release reads it.
+pub(super) const FORMAT_LIVE: u32 = 1;
+
+/// The version of the format of a file that can also have dead letters and tenants.
+pub(super) const FORMAT_ALL: u32 = 2;
 
 /// Fields of a request, by their names in the API.
 pub(super) type Fields = BTreeMap<String, Value>;
@@ -27,24 +31,65 @@ pub(super) type Fields = BTreeMap<String, Value>;
 #[serde(tag = "type", rename_all = "camelCase", deny_unknown_fields)]
 pub(super) enum Line {
     Begin { format: u32 },
+    // The following lines belong to this tenant.
+    Tenant { name: String },
     Pause { queue: String, reason: String },
     Task(Task),
     Policy { queue: String, policy: Fields },
+    DeadLetter(Task),
     Schedule(Schedule),
+    Limits { tenant: String, kind: LimitKind, values: Fields },
     // The files of version 0.4 have no counts.
     End { counts: Option<LineCounts> },
 }
 
+/// The limits and quotas of a tenant.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum LimitKind {
+    Running,
+    Quota,
+    Storage,
+}
+
+impl LimitKind {
+    pub(super) fn path(self, tenant: &str) -> String {
+        let end = match self {
+            LimitKind::Running => "",
+            LimitKind::Quota => "/quota",
+            LimitKind::Storage => "/storage",
+        };
+        format!("/v1/codeq/tenants/{}{end}", path_segment(tenant))
+    }
+}
+
 /// The number of lines of each type between `begin` and `end`.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct LineCounts {
     pauses: u64,
-    tasks: u64,
-    policies: u64,
-    schedules: u64,
+    pub(super) tasks: u64,
+    pub(super) policies: u64,
+    pub(super) schedules: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) dead_letters: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) tenants: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) limits: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl LineCounts {
+    /// Describes the lines that only some files have, as the end of a summary.
+    pub(super) fn of_format_all(self) -> String {
+        let present = self.named().into_iter().skip(4).filter(|(_, count)| *count > 0);
+        present.map(|(kind, count)| format!(", {kind} {count}")).collect()
+    }
+
     fn add(&mut self, line: &Line) {
         match line {
             Line::Begin { .. } => {}
@@ -52,13 +97,24 @@ impl LineCounts {
             Line::Task(_) => self.tasks += 1,
             Line::Policy { .. } => self.policies += 1,
             Line::Schedule(_) => self.schedules += 1,
+            Line::DeadLetter(_) => self.dead_letters += 1,
+            Line::Tenant { .. } => self.tenants += 1,
+            Line::Limits { .. } => self.limits += 1,
             // Another export can follow in the same file.
             Line::End { .. } => *self = LineCounts::default(),
         }
     }
 
-    fn named(self) -> [(&'static str, u64); 4] {
-        [("pauses", self.pauses), ("tasks", self.tasks), ("policies", self.policies), ("schedules", self.schedules)]
+    fn named(self) -> [(&'static str, u64); 7] {
+        [
+            ("pauses", self.pauses),
+            ("tasks", self.tasks),
+            ("policies", self.policies),
+            ("schedules", self.schedules),
+            ("dead letters", self.dead_letters),
+            ("tenants", self.tenants),
+            ("limits of tenants", self.limits),
+        ]
     }
 }
 
@@ -75,6 +131,9 @@ pub(super) struct Task {
     /// The headers of the creation: its trace context.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) headers: BTreeMap<String, String>,
+    /// How a dead letter has ended.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) failure: Fields,
 }
 
 /// A schedule to set.
@@ -129,15 +188,15 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Begins a new file, which only its owner can read.
-    pub(super) fn create(path: &Path) -> anyhow::Result<Writer> {
+    pub(super) fn create(path: &Path, format: u32) -> anyhow::Result<Writer> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path);
-        Writer::begin(file.with_context(|| format!("cannot create {}", path.display()))?)
+        Writer::begin(file.with_context(|| format!("cannot create {}", path.display()))?, format)
     }
 
     /// Begins an export in an open file or a pipe.
-    pub(super) fn begin(file: File) -> anyhow::Result<Writer> {
+    pub(super) fn begin(file: File, format: u32) -> anyhow::Result<Writer> {
         let mut writer = Writer { file: BufWriter::new(file), counts: LineCounts::default() };
-        writer.write(&Line::Begin { format: FORMAT })?;
+        writer.write(&Line::Begin { format })?;
         Ok(writer)
     }
 
@@ -147,11 +206,13 @@ impl Writer {
         self.file.write_all(b"\n").context("cannot write the file")
     }
 
-    /// Marks the file as complete, and makes it durable.
-    pub(super) fn finish(mut self) -> anyhow::Result<()> {
-        self.write(&Line::End { counts: Some(self.counts) })?;
+    /// Marks the file as complete, makes it durable, and returns its counts.
+    pub(super) fn finish(mut self) -> anyhow::Result<LineCounts> {
+        let counts = self.counts;
+        self.write(&Line::End { counts: Some(counts) })?;
         let sync = |file: &File| if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) };
-        self.file.flush().and_then(|()| sync(self.file.get_ref())).context("cannot write the file")
+        self.file.flush().and_then(|()| sync(self.file.get_ref())).context("cannot write the file")?;
+        Ok(counts)
     }
 }
 
@@ -167,18 +228,28 @@ pub(super) fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::R
     }))
 }
 
+/// A queue, with its tenant if the file names one.
+pub(super) type QueueName = (Option<String>, String);
+
+/// What an import must know of a file before its first request.
+#[derive(Default)]
+pub(super) struct Outline {
+    pub(super) has_tenants: bool,
+    /// Whether to spread a queue, if its policy decides that.
+    pub(super) spread: BTreeMap<QueueName, bool>,
+}
+
 /// Checks that a file is an export with its last line. Users remove or add other lines, so that causes only a warning.
-/// Returns the queues whose policies keep them in one shard.
-pub(super) fn check(path: &Path) -> anyhow::Result<BTreeSet<String>> {
+pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
     let name = path.display();
     let mut lines = read(path)?;
     ensure!(path.is_file(), "{name} is not a regular file; the import reads it twice");
     match lines.next().transpose()? {
-        Some(Line::Begin { format: FORMAT }) => {}
+        Some(Line::Begin { format: FORMAT_LIVE | FORMAT_ALL }) => {}
         Some(Line::Begin { format }) => bail!("{name} has format {format}; use the program that exported it"),
         _ => bail!("{name} is not the file of an export"),
     }
-    let (mut counts, mut has_ended, mut limited) = (LineCounts::default(), false, BTreeSet::new());
+    let (mut counts, mut has_ended, mut outline, mut tenant) = (LineCounts::default(), false, Outline::default(), None);
     for line in lines {
         let line = line?;
         if let Line::End { counts: Some(exported) } = &line {
@@ -193,19 +264,23 @@ pub(super) fn check(path: &Path) -> anyhow::Result<BTreeSet<String>> {
         }
         counts.add(&line);
         has_ended = matches!(line, Line::End { .. });
-        if let Line::Policy { queue, policy } = line
-            && needs_one_shard(&policy)
-        {
-            limited.insert(queue);
+        match line {
+            Line::Tenant { name } => (outline.has_tenants, tenant) = (true, Some(name)),
+            Line::End { .. } => tenant = None,
+            Line::Policy { queue, policy } => {
+                outline.spread.extend(spreads(&policy).map(|spreads| ((tenant.clone(), queue), spreads)));
+            }
+            _ => {}
         }
     }
     ensure!(has_ended, "{name} is incomplete: its last line is missing; export again");
-    Ok(limited)
+    Ok(outline)
 }
 
-fn needs_one_shard(policy: &Fields) -> bool {
+/// Returns whether a policy spreads its queue, unless it leaves that to the settings.
+fn spreads(policy: &Fields) -> Option<bool> {
     let mut limits = policy.get("limits").and_then(Value::as_object).into_iter().flatten();
-    limits.any(|(name, limit)| name != "maxPayloadBytes" && !limit.is_null())
-        || policy.get("maxConsumers").is_some_and(|most| most.as_u64() > Some(0))
-        || policy.get("spread") == Some(&Value::Bool(false))
+    let has_limit = limits.any(|(name, limit)| name != "maxPayloadBytes" && !limit.is_null())
+        || policy.get("maxConsumers").is_some_and(|most| most.as_u64() > Some(0));
+    if has_limit { Some(false) } else { policy.get("spread")?.as_bool() }
 }

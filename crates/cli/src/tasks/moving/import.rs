@@ -3,31 +3,28 @@
 //! Requests are sent one after the other, and the import stops at the first task that is refused, so that tasks arrive
 //! in the order of the file.
 
-use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Args;
-use client::{AnyRequest, Client, Error, Problem, Repeat, path_segment};
+use client::{AnyRequest, Client, Error, Repeat, path_segment};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::interrupt::Notice;
 use crate::output;
-use crate::output::fields::{find, items};
+use crate::output::progress::Progress;
 use crate::pipes::InputFile;
 use crate::remote::endpoint::EndpointArgs;
+use crate::remote::tokens::Side;
 use crate::tasks::call::{CommandError, call, print_warnings};
-use crate::tasks::moving::file::{self, Fields, Line, Schedule, Task};
-use crate::tasks::pages::parse;
-
-/// Maximum number of tasks in a request.
-const REQUEST_TASKS_MAX: usize = 100;
-
-/// Maximum size of the payloads in a request with several tasks, in bytes.
-const REQUEST_BYTES_MAX: usize = 256 << 10;
+use crate::tasks::moving::delivery::{Delivery, Kind, TaskCounts};
+use crate::tasks::moving::export::ALL_TENANTS;
+use crate::tasks::moving::file::{self, Fields, Line, LineCounts, Outline, QueueName, Schedule, Task};
+use crate::tasks::moving::position::{Mark, Position, Prefix};
 
 #[derive(Args)]
 pub(crate) struct ImportArgs {
@@ -40,60 +37,55 @@ pub(crate) struct ImportArgs {
 pub(crate) fn import(args: &ImportArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
         let input = InputFile::named(&args.file)?;
-        let limited = file::check(input.path())?;
+        let Outline { has_tenants, spread } = file::check(input.path())?;
+        if let Some(tenant) = args.endpoint.tenant().filter(|tenant| has_tenants && *tenant != ALL_TENANTS) {
+            let advice = "remove --tenant and CODEQ_TENANT, or export only that tenant";
+            return Err(anyhow!("the file names its tenants, so it cannot be imported into {tenant}; {advice}").into());
+        }
         let _notice = Notice::new("the import is incomplete; repeat the command, it creates no duplicates".into());
         let mut import = Import {
-            client: &client,
-            pending: Vec::new(),
-            limited,
+            endpoint: &args.endpoint,
+            tenant: None,
+            client,
+            delivery: Delivery::default(),
+            spread,
             provisional: BTreeSet::new(),
-            counts: Counts::default(),
+            prefix: Prefix::default(),
+            position: Position::beside(input.path()),
+            tasks: TaskCounts::default(),
+            lines: LineCounts::default(),
         };
-        let ended = import.run(file::read(input.path())?).await;
-        let Counts { created, known, expired, policies, schedules } = import.counts;
+        let ended = import.run(input.path()).await;
+        let TaskCounts { live, dead, known, expired } = import.tasks;
+        import.lines.dead_letters = dead;
+        let LineCounts { policies, schedules, .. } = import.lines;
+        let others = import.lines.of_format_all();
         output::data(&format!(
-            "imported: tasks {created}, policies {policies}, schedules {schedules}; \
+            "imported: tasks {live}, policies {policies}, schedules {schedules}{others}; \
              tasks that existed: {known}, expired: {expired}"
         ));
         if ended.is_err() {
             output::note("note: the import is incomplete; correct the following error, then repeat the command");
         }
-        ended
+        ended.and_then(|()| Ok(import.position.remove()?))
     })
 }
 
 struct Import<'a> {
-    client: &'a Client,
-    /// The tasks of the next request.
-    pending: Vec<Task>,
-    /// The queues whose policies need one shard, and that have received no task yet.
-    limited: BTreeSet<String>,
-    /// Those that have a policy only to keep them in their homes until then.
-    provisional: BTreeSet<String>,
-    counts: Counts,
-}
-
-#[derive(Default)]
-struct Counts {
-    created: u64,
-    /// Tasks that an earlier import has created.
-    known: u64,
-    expired: u64,
-    policies: u64,
-    schedules: u64,
-}
-
-#[derive(Serialize)]
-struct Creations<'a> {
-    tasks: Vec<Creation<'a>>,
-}
-
-#[derive(Serialize)]
-struct Creation<'a> {
-    command: &'a str,
-    payload: &'a RawValue,
-    #[serde(flatten)]
-    options: &'a Fields,
+    endpoint: &'a EndpointArgs,
+    /// The tenant that the file has named last, and the client for it.
+    tenant: Option<String>,
+    client: Client,
+    delivery: Delivery,
+    /// See [`Outline::spread`]. A queue leaves the map at its first task.
+    spread: BTreeMap<QueueName, bool>,
+    /// The queues that have a policy only to spread them or not, until the exported one follows.
+    provisional: BTreeSet<QueueName>,
+    /// The lines that were read, including those of `delivery`.
+    prefix: Prefix,
+    position: Position,
+    tasks: TaskCounts,
+    lines: LineCounts,
 }
 
 #[derive(Serialize)]
@@ -104,45 +96,106 @@ struct ScheduleBody<'a> {
 }
 
 impl Import<'_> {
-    async fn run(&mut self, lines: impl Iterator<Item = anyhow::Result<Line>>) -> Result<(), CommandError> {
-        for line in lines {
+    async fn run(&mut self, path: &Path) -> Result<(), CommandError> {
+        let imported_lines = self.resume(path).await?;
+        let mut progress = Progress::new();
+        for line in file::read(path)? {
             let line = line?;
-            if !matches!(&line, Line::Task(task) if self.can_join(task)) {
-                self.create_pending().await?;
+            let can_join = match &line {
+                Line::Task(task) => self.delivery.has_room(Kind::Live, task),
+                Line::DeadLetter(task) => self.delivery.has_room(Kind::Dead, task),
+                _ => false,
+            };
+            if !can_join {
+                self.deliver().await?;
+                progress.show(&format!("importing: {} tasks", self.tasks.existing()));
             }
+            self.prefix.add(&line);
             match line {
-                Line::Begin { .. } | Line::End { .. } => {}
-                Line::Task(task) => {
-                    self.keep_in_home(&task.queue).await?;
-                    self.pending.push(task);
-                }
-                Line::Pause { queue, reason } => {
-                    let path = format!("/v1/codeq/queues/{}/pause", path_segment(&queue));
-                    let body = json!({"reason": reason}).to_string();
-                    self.client.send(AnyRequest::post(&path, body, Repeat::Always)).await?;
-                }
-                Line::Policy { queue, policy } => {
-                    if self.provisional.remove(&queue) {
-                        // The imported policy has the version 1.
-                        self.client.delete_topic(&queue).await?;
-                    }
-                    self.put(&policy_path(&queue), &policy).await?;
-                    self.counts.policies += 1;
-                }
-                Line::Schedule(schedule) => self.set_schedule(&schedule).await?,
+                Line::Task(_) | Line::DeadLetter(_) if self.prefix.lines <= imported_lines => {}
+                line => self.apply(line).await?,
             }
         }
         Ok(())
     }
 
-    /// Keeps a server from spreading a queue at its first task, if its policy follows with a limit.
-    async fn keep_in_home(&mut self, queue: &str) -> Result<(), CommandError> {
-        if !self.limited.remove(queue) {
-            return Ok(());
+    /// Returns the number of lines that an interrupted import has sent to this cluster, and counts their tasks.
+    async fn resume(&mut self, path: &Path) -> Result<u64, CommandError> {
+        let mut confirmed = Vec::new();
+        for mark in self.position.earlier_marks(path)? {
+            self.enter_tenant(mark.queue.0.clone())?;
+            let path = format!("/v1/codeq/tasks/{}?consistency=linearizable", path_segment(&mark.task));
+            match self.client.send(AnyRequest::get(&path)).await {
+                Ok(_) => confirmed.push(mark),
+                Err(Error::Refused(_)) => break,
+                Err(error) => return Err(error.into()),
+            }
         }
-        let policy = AnyRequest::put(&policy_path(queue)).body(r#"{"spread":false}"#).header("if-match", "0");
-        match self.client.send(policy).await {
-            Ok(_) => self.provisional.extend([queue.into()]),
+        self.enter_tenant(None)?;
+        confirmed.iter().for_each(|mark| self.position.record(mark));
+        let Some(Mark { lines, existing, expired, .. }) = confirmed.pop() else { return Ok(0) };
+        (self.tasks.known, self.tasks.expired) = (existing, expired);
+        output::note(&format!(
+            "note: an earlier import of this file was interrupted; continuing after {existing} tasks"
+        ));
+        Ok(lines)
+    }
+
+    async fn apply(&mut self, line: Line) -> Result<(), CommandError> {
+        match line {
+            Line::Begin { .. } => {}
+            Line::End { .. } => self.enter_tenant(None)?,
+            Line::Tenant { name } => {
+                self.enter_tenant(Some(name))?;
+                self.lines.tenants += 1;
+            }
+            Line::Task(task) => {
+                self.place_queue(&task).await?;
+                self.delivery.push(Kind::Live, task);
+            }
+            Line::DeadLetter(task) => self.delivery.push(Kind::Dead, task),
+            Line::Pause { queue, reason } => {
+                let path = format!("/v1/codeq/queues/{}/pause", path_segment(&queue));
+                let body = json!({"reason": reason}).to_string();
+                self.client.send(AnyRequest::post(&path, body, Repeat::Always)).await?;
+            }
+            Line::Policy { queue, policy } => {
+                if self.provisional.remove(&(self.tenant.clone(), queue.clone())) {
+                    // The imported policy has the version 1.
+                    self.client.delete_topic(&queue).await?;
+                }
+                self.put(&policy_path(&queue), &policy).await?;
+                self.lines.policies += 1;
+            }
+            Line::Schedule(schedule) => self.set_schedule(&schedule).await?,
+            Line::Limits { tenant, kind, values } => {
+                self.enter_tenant(Some(ALL_TENANTS.into()))?;
+                let set = self.put(&kind.path(&tenant), &values).await;
+                set.inspect_err(|_| output::note(&format!("note: a limit of the tenant {tenant} was not set")))?;
+                self.lines.limits += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the following requests for `tenant`, or else for the tenant of the command.
+    fn enter_tenant(&mut self, tenant: Option<String>) -> anyhow::Result<()> {
+        if tenant != self.tenant {
+            let named = tenant.as_ref().map(|name| self.endpoint.for_tenant(name));
+            self.client = named.as_ref().unwrap_or(self.endpoint).client(Side::Producer)?;
+            self.tenant = tenant;
+        }
+        Ok(())
+    }
+
+    /// Before the first task of a queue, spreads it or keeps it in its home, as the policy that follows will demand.
+    async fn place_queue(&mut self, task: &Task) -> Result<(), CommandError> {
+        let Some((queue, spread)) = self.spread.remove_entry(&(self.tenant.clone(), task.queue.clone())) else {
+            return Ok(());
+        };
+        let body = json!({"spread": spread}).to_string();
+        match self.client.send(AnyRequest::put(&policy_path(&task.queue)).body(body).header("if-match", "0")).await {
+            Ok(_) => self.provisional.extend([queue]),
             // The queue has a policy, or this version spreads no queue. The exported policy reports any other reason.
             Err(Error::Refused(_)) => {}
             Err(error) => return Err(error.into()),
@@ -150,38 +203,13 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Returns whether a task can be in the same request as the pending ones. The server can refuse one task of a
-    /// request and accept the next, so no two of them have the same ordering key.
-    fn can_join(&self, task: &Task) -> bool {
-        let key = task.options.get("orderingKey");
-        let fits = |other: &Task| {
-            let has_same_key = key.is_some() && other.options.get("orderingKey") == key;
-            other.queue == task.queue && other.headers == task.headers && !has_same_key
-        };
-        let bytes: usize = self.pending.iter().chain([task]).map(|task| task.payload.0.get().len()).sum();
-        self.pending.len() < REQUEST_TASKS_MAX && bytes <= REQUEST_BYTES_MAX && self.pending.iter().all(fits)
-    }
-
-    async fn create_pending(&mut self) -> Result<(), CommandError> {
-        let tasks = std::mem::take(&mut self.pending);
-        let Some(first) = tasks.first() else { return Ok(()) };
-        let creations = tasks.iter().map(|task| Creation {
-            command: &task.queue,
-            payload: &task.payload.0,
-            options: &task.options,
-        });
-        let body = serde_json::to_vec(&Creations { tasks: creations.collect() }).map_err(anyhow::Error::from)?;
-        let request = AnyRequest::post("/v1/codeq/tasks/batch", body, Repeat::Always);
-        let request = first.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
-        let answer = self.client.send(request).await?;
-        print_warnings(&answer);
-        let text = String::from_utf8_lossy(&answer.body);
-        let results = items(&text, "results");
-        if results.len() != tasks.len() {
-            return Err(anyhow!("the server has answered {} of {} tasks", results.len(), tasks.len()).into());
+    async fn deliver(&mut self) -> Result<(), CommandError> {
+        if let Some((queue, task)) = std::mem::take(&mut self.delivery).send(&self.client, &mut self.tasks).await? {
+            let (lines, digest, queue) = (self.prefix.lines, self.prefix.digest(), (self.tenant.clone(), queue));
+            let (existing, expired) = (self.tasks.existing(), self.tasks.expired);
+            self.position.record(&Mark { lines, digest, existing, expired, queue, task });
         }
-        let counted = tasks.iter().zip(&results).map(|(task, result)| self.counts.add(task, result));
-        Ok(counted.fold(Ok(()), Result::and)?)
+        Ok(())
     }
 
     async fn set_schedule(&mut self, schedule: &Schedule) -> Result<(), CommandError> {
@@ -194,7 +222,7 @@ impl Import<'_> {
         if *paused {
             self.client.pause_schedule(queue, name).await?;
         }
-        self.counts.schedules += 1;
+        self.lines.schedules += 1;
         Ok(())
     }
 
@@ -207,25 +235,4 @@ impl Import<'_> {
 
 fn policy_path(queue: &str) -> String {
     format!("/v1/codeq/admin/topics/{}", path_segment(queue))
-}
-
-impl Counts {
-    /// Counts the result of a creation. Returns an error if the task was refused, unless it has expired.
-    fn add(&mut self, task: &Task, result: &str) -> anyhow::Result<()> {
-        let Task { id, queue, .. } = task;
-        let Problem { code, field, detail, error, .. } = parse(result)?;
-        match code.as_str() {
-            "" if find(result, "replayed") == Some("true") => self.known += 1,
-            "" => self.created += 1,
-            _ if field.is_some_and(|field| field.ends_with(".expiresAt")) => {
-                output::note(&format!("warning: task {id} of {queue} is left out: it expires before it can run"));
-                self.expired += 1;
-            }
-            _ => {
-                let reason = if detail.is_empty() { error } else { detail };
-                anyhow::bail!("task {id} of {queue} was not imported: {reason} ({code})");
-            }
-        }
-        Ok(())
-    }
 }

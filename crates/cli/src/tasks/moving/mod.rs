@@ -1,12 +1,15 @@
-//! `codeq export` and `codeq import`: move the live work of a tenant to another cluster, through the ordinary routes.
+//! `codeq export` and `codeq import`: move the work of one tenant or of all to another cluster, through the API.
 //!
 //! `file` defines the lines of the file. The export decides everything: `queue_export` the order of the tasks, and
-//! `source_task` their fields. The import sends the lines in their order.
+//! `source_task` their fields. The import sends the lines in their order: `delivery` has its requests for tasks, and
+//! `position` lets it continue after an interruption.
 
+mod delivery;
 mod disk_set;
 mod export;
 mod file;
 mod import;
+mod position;
 mod queue_export;
 mod source_task;
 

@@ -1,4 +1,4 @@
-//! Exports the live tasks of one queue, in an order in which their creation restores the order of claims.
+//! Exports the tasks of one queue. Live ones come in an order in which their creation restores the order of claims.
 //!
 //! 1. Leased tasks, then delayed ones, then ready ones. Without claims, a task changes its state only in this
 //!    direction, so none is missed.
@@ -22,14 +22,14 @@ use crate::output::progress::Progress;
 use crate::tasks::call::CommandError;
 use crate::tasks::moving::disk_set::DiskSet;
 use crate::tasks::moving::file::{Line, Writer};
-use crate::tasks::moving::source_task::{creation, obstacles, own_key};
+use crate::tasks::moving::source_task::{IMPORT_KEY_PREFIX, creation, dead_letter, obstacles, own_key};
 use crate::tasks::pages::Pages;
 use crate::tasks::received::ReceivedTask;
 
 /// The export of one queue.
 pub(super) struct QueueExport<'a> {
     client: &'a Client,
-    file: &'a mut Writer,
+    pub(super) file: &'a mut Writer,
     queue: &'a str,
     /// Whether tasks with properties that cannot move are exported without them.
     force: bool,
@@ -38,6 +38,8 @@ pub(super) struct QueueExport<'a> {
     written: u64,
     progress: Progress,
     idempotency_keys: DiskSet<'a>,
+    /// The number of dead letters that had an idempotency key.
+    dropped_keys: u64,
     /// The ordering keys that a retry holds up, with its due time.
     held_until: BTreeMap<String, Time>,
 }
@@ -60,12 +62,13 @@ impl<'a> QueueExport<'a> {
             written: 0,
             progress: Progress::new(),
             idempotency_keys: DiskSet::new(directory)?,
+            dropped_keys: 0,
             held_until: BTreeMap::new(),
         })
     }
 
-    /// Writes the tasks, and returns their number.
-    pub(super) async fn run(mut self) -> Result<u64, CommandError> {
+    /// Writes the live tasks.
+    pub(super) async fn write_live(&mut self) -> Result<(), CommandError> {
         self.write_all("LEASED", "created", |_| true).await?;
         let is_retry_with_key =
             |source: &ReceivedTask| source.options().ordering_key.is_some() && source.task().attempts > 0;
@@ -82,7 +85,19 @@ impl<'a> QueueExport<'a> {
         if live_tasks(&read_queue(self.client, self.queue).await?) > self.seen.count() {
             return Err(has_changed(self.queue));
         }
-        Ok(self.written)
+        Ok(())
+    }
+
+    /// Writes the dead letters, except those that were still live for [`QueueExport::write_live`].
+    pub(super) async fn write_dead(&mut self) -> Result<(), CommandError> {
+        self.write_all("DEAD", "created", |_| true).await?;
+        if let count @ 1.. = self.dropped_keys {
+            let queue = self.queue;
+            output::note(&format!(
+                "warning: the dead letters of {queue} move without their idempotency keys ({count})"
+            ));
+        }
+        Ok(())
     }
 
     fn pages(&self, state: &str, order: &str, include: &str) -> Pages {
@@ -128,11 +143,18 @@ impl<'a> QueueExport<'a> {
             output::note(&format!("warning: {name} does not move, because it is being cancelled"));
             return Ok(());
         }
+        let is_dead = source.task().state == "DEAD";
+        let remedy = if is_dead { "redrive or purge this dead letter" } else { "wait until it has ended" };
         for (what, effect) in obstacles(source) {
-            anyhow::ensure!(self.force, "{name} {what}; wait until it has ended, or use --force: {effect}");
+            anyhow::ensure!(self.force, "{name} {what}; {remedy}, or use --force: {effect}");
             output::note(&format!("warning: {name} {what}: {effect}"));
         }
+        self.written += 1;
         let mut key = own_key(source);
+        if is_dead {
+            self.dropped_keys += u64::from(key.is_some_and(|key| !key.starts_with(IMPORT_KEY_PREFIX)));
+            return self.file.write(&Line::DeadLetter(dead_letter(source)?));
+        }
         // A key can be used again after its window. The import would take the second task for a repetition.
         if let Some(own) = &key
             && !self.idempotency_keys.insert(own)?
@@ -141,9 +163,7 @@ impl<'a> QueueExport<'a> {
             output::note(&format!("warning: {name} moves without its idempotency key, which another task has too"));
         }
         let run_at = self.due_time(source);
-        self.file.write(&Line::Task(creation(source, key, run_at)?))?;
-        self.written += 1;
-        Ok(())
+        self.file.write(&Line::Task(creation(source, key, run_at)?))
     }
 
     /// Returns when the task becomes ready.

@@ -11,8 +11,15 @@ use crate::tasks::received::{Members, ReceivedTask};
 const OPTIONS: [&str; 8] =
     ["priority", "webhook", "retry", "expiresAt", "attemptTimeoutSeconds", "labels", "orderingKey", "fairnessKey"];
 
+/// The fields of a dead letter that say how it has ended.
+const FAILURE: [&str; 4] = ["attempts", "error", "errorType", "errorStack"];
+
 /// The start of the keys of producer sessions. Servers before 0.4 show them, and they are no names of tasks.
 const SESSION_KEY_PREFIX: &str = "codeq-session:";
+
+/// The start of the key of a task that has none of its own. The server recognises such keys, and divides their tasks
+/// among the shards of a spread queue.
+pub(super) const IMPORT_KEY_PREFIX: &str = "import:";
 
 /// Returns those of the members `names` that are present, including any parts that this version does not know.
 pub(super) fn copy(members: &Members, names: &[&str]) -> Fields {
@@ -51,7 +58,7 @@ pub(super) fn creation(source: &ReceivedTask, key: Option<String>, run_at: Optio
     if key.is_some() && matches!(mode, Some("untilEnded" | "replace")) {
         options.insert("idempotencyMode".into(), "untilEnded".into());
     }
-    options.insert("idempotencyKey".into(), Value::String(key.unwrap_or_else(|| format!("import:{id}"))));
+    options.insert("idempotencyKey".into(), Value::String(key.unwrap_or_else(|| format!("{IMPORT_KEY_PREFIX}{id}"))));
     let headers = [("traceparent", task.trace_parent), ("tracestate", task.trace_state)];
     let headers = headers.into_iter().filter(|(_, value)| !value.is_empty());
     Ok(Task {
@@ -60,5 +67,14 @@ pub(super) fn creation(source: &ReceivedTask, key: Option<String>, run_at: Optio
         payload: JsonText(source.members.get("payload").context("the server has not sent a payload")?.clone()),
         options,
         headers: headers.map(|(name, value)| (name.into(), value.into())).collect(),
+        failure: Fields::new(),
     })
+}
+
+/// Returns the creation of a dead letter. Its own idempotency key may have expired long ago, so binding it again would
+/// make the next task with that key a repeat.
+pub(super) fn dead_letter(source: &ReceivedTask) -> anyhow::Result<Task> {
+    let mut task = Task { failure: copy(&source.members, &FAILURE), ..creation(source, None, None)? };
+    task.options.insert("maxAttempts".into(), source.task().max_attempts.into());
+    Ok(task)
 }

@@ -11,7 +11,7 @@ use queue::op::{
     Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, Credential, Delete, Discard, Edit, End, LeaseRef, ReadyAt,
     Redrive, SetPolicy,
 };
-use queue::options::{IdempotencyMode, TaskMetadata};
+use queue::options::{IdempotencyMode, LastAttempt, TaskMetadata};
 use queue::outcome::Grant;
 use queue::policy::Retention;
 use queue::queue_policy::{QueueLimits, QueuePolicy, Quota, Rate, TenantLimits};
@@ -141,6 +141,9 @@ impl Workload {
             labels: label.into_iter().map(|name| (name.into(), "5".into())).collect(),
             ..TaskMetadata::default()
         };
+        let is_dead = options.idempotency_mode.is_none() && self.rng.one_in(20);
+        let arrives_dead = is_dead.then(|| Box::new(LastAttempt { number: 1, ..LastAttempt::default() }));
+        let options = TaskMetadata { arrives_dead, ..options };
         let payload = self.payload();
         let create = Create {
             priority: self.priority(),

@@ -1,0 +1,84 @@
+//! `POST /dlq/import`: adds the dead letters of another cluster.
+
+use api::ApiResult;
+use api::v1::report::{AddedDeadLetter, AddedDeadLetters, Item};
+use api::v1::task::Id;
+use api::v1::{DeadLetterBody, DeadLettersBody};
+use auth::Action;
+use auth::rate_limits::Quota;
+use hyper::Method;
+use queue::op::Create;
+use service::checks::list;
+use service::create::{CreateResult, Creations, NewTask, TaskCreator, TraceContext, check_outside_batch};
+use service::error::{MapField, invalid_body};
+
+use crate::call::Call;
+use crate::redirect::Redirects;
+use crate::reply::Reply;
+use crate::route::Route;
+use crate::tasks::create::trace_context;
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(Method::POST, "/v1/codeq/dlq/import", Action::Administer, |ctx, call, _| {
+            Box::pin(import(&ctx.service.creator, &ctx.redirects, call))
+        })
+        .named("importDeadLetters", "Add the dead letters of another cluster")
+        .audited("dead letters")
+        .large_body()
+        .quota(Quota::CreateTask)
+        .takes::<DeadLettersBody<'_>>()
+        .returns::<AddedDeadLetters<'_>>(200),
+    ]
+}
+
+async fn import(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
+    let body: DeadLettersBody<'_> = call.required_json()?;
+    call.warn_of_parameters();
+    body.unknown.iter().for_each(|name| call.warnings.unknown(name));
+    let letters = list("deadLetters", body.dead_letters.as_deref(), creator.batch_size_max())?;
+    creator.check_running()?;
+    let (trace, mut creations, mut creates) = (trace_context(call), Creations::default(), Vec::new());
+    for (index, letter) in letters.iter().enumerate() {
+        let checked = call.warnings.of_item("deadLetters", index, || check(creator, call, letter, &trace));
+        creates.push(checked.as_ref().ok().cloned());
+        match checked {
+            Ok(create) => creator.add(&mut creations, create),
+            Err(problem) => creations.refuse(problem.map_field(&format!("deadLetters[{index}]"))),
+        }
+    }
+    redirects.check(call, creations.shards())?;
+    let submitted = creator.create_all(creations).await?;
+    submitted.shortage.map_or(Ok(()), Err)?;
+    let mut outcomes = Vec::with_capacity(creates.len());
+    for (applied, create) in submitted.items.into_iter().zip(creates) {
+        let outcome = async {
+            let (applied, create) = (applied?, create.expect("a task that was submitted has an operation"));
+            Ok(creator.result_of(call.caller(), applied, &create).await?.1)
+        };
+        outcomes.push(outcome.await);
+    }
+    let added = |result: &CreateResult| match result {
+        CreateResult::New(created) => AddedDeadLetter { id: Id::new(created.id.text()), replayed: false },
+        CreateResult::Replayed(first) => AddedDeadLetter { id: Id::new(first.id.text()), replayed: true },
+    };
+    let results = outcomes.iter().map(|outcome| Item::of(outcome, added)).collect();
+    Ok(Reply::of(200, &AddedDeadLetters { results }).at_all(submitted.positions))
+}
+
+fn check<'a>(
+    creator: &TaskCreator,
+    call: &'a Call,
+    letter: &'a DeadLetterBody<'_>,
+    trace: &TraceContext,
+) -> ApiResult<Create<'a>> {
+    call.check_names(letter)?;
+    letter.unknown.iter().for_each(|name| call.warnings.unknown(name));
+    let body = letter.task.as_ref().ok_or_else(|| invalid_body("task is required").map_field("task"))?;
+    let check_task = || {
+        call.check_names(body)?;
+        check_outside_batch(body, &call.warnings)?;
+        creator.check_dead(call.caller(), NewTask::of_body(body, &call.warnings)?, letter, trace)
+    };
+    check_task().map_err(|problem| problem.map_field("task"))
+}

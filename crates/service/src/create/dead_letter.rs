@@ -1,0 +1,36 @@
+//! Turns the creation of a task into that of a dead letter, which an import brings from another cluster.
+
+use std::sync::Arc;
+
+use api::ApiResult;
+use api::v1::DeadLetterBody;
+use base::Millis;
+use queue::failure::{STACK_BYTES_MAX, TYPE_BYTES_MAX, cut_middle};
+use queue::op::{Create, ReadyAt};
+use queue::options::LastAttempt;
+
+use crate::error::{MapField, invalid_body};
+
+/// Adds the last attempt in `body` to a checked task.
+pub(super) fn arriving_dead<'a>(
+    mut create: Create<'a>,
+    body: &DeadLetterBody<'_>,
+    error_bytes_max: usize,
+) -> ApiResult<Create<'a>> {
+    if !matches!(create.schedule, ReadyAt::Now | ReadyAt::After(Millis(0))) {
+        return Err(invalid_body("a dead letter has no runAt or delaySeconds").map_field("runAt"));
+    }
+    let options = Arc::make_mut(create.options.get_or_insert_default());
+    // Such a key would be free at once, so a repeat would add the dead letter again.
+    if options.idempotency_mode.is_some() {
+        return Err(invalid_body("a dead letter has no idempotencyMode").map_field("idempotencyMode"));
+    }
+    let kind = body.error_type.as_deref().unwrap_or_default();
+    options.arrives_dead = Some(Box::new(LastAttempt {
+        number: body.attempts.map_or(0, |attempts| attempts.0.clamp(0, u32::MAX.into()) as u32),
+        error: cut_middle(body.error.as_deref().unwrap_or_default(), error_bytes_max).into(),
+        error_type: kind[..kind.floor_char_boundary(TYPE_BYTES_MAX)].into(),
+        error_stack: cut_middle(body.error_stack.as_deref().unwrap_or_default(), STACK_BYTES_MAX).into(),
+    }));
+    Ok(create)
+}
