@@ -1,16 +1,16 @@
 //! `POST /dlq/import`: adds the dead letters of another cluster.
 
-use api::ApiResult;
 use api::v1::report::{AddedDeadLetter, AddedDeadLetters, Item};
 use api::v1::task::Id;
 use api::v1::{DeadLetterBody, DeadLettersBody};
+use api::{ApiResult, Code, Problem};
 use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use queue::op::Create;
 use service::checks::list;
 use service::create::{CreateResult, Creations, NewTask, TaskCreator, TraceContext, check_outside_batch};
-use service::error::{MapField, invalid_body};
+use service::error::MapField;
 
 use crate::call::Call;
 use crate::redirect::Redirects;
@@ -74,7 +74,8 @@ fn check<'a>(
 ) -> ApiResult<Create<'a>> {
     call.check_names(letter)?;
     letter.unknown.iter().for_each(|name| call.warnings.unknown(name));
-    let body = letter.task.as_ref().ok_or_else(|| invalid_body("task is required").map_field("task"))?;
+    let body =
+        letter.task.as_ref().ok_or_else(|| Problem::new(Code::InvalidField, "task is required").field("task"))?;
     let check_task = || {
         call.check_names(body)?;
         check_outside_batch(body, &call.warnings)?;

@@ -237,9 +237,10 @@ async fn another_run_keeps_an_edited_payload() {
 async fn a_child_that_may_be_doubled_has_a_warning() {
     let server = Running::open().await;
     let client = server.client();
-    let forms: [(fn(Value) -> Value, [u8; 2], &str); 4] = [
+    let forms: [(fn(Value) -> Value, [u8; 2], &str); 5] = [
         (|tasks| json!({"tasks": tasks}), [2, 3], "not sent so far"),
-        (|tasks| json!({"batch": {"tasks": tasks}}), [2, 3], "not sent so far"),
+        (|tasks| json!({"batch": {"name": "rows", "tasks": tasks}}), [2, 3], "not sent so far"),
+        (|tasks| json!({"batch": {"tasks": tasks}}), [2, 3], "send a batchKey"),
         (|tasks| json!({"batch": {"tasks": tasks}}), [3, 4], "send a batchKey"),
         (|tasks| json!({"batchKey": "k", "batch": {"tasks": tasks}}), [2, 3], "not sent so far"),
     ];

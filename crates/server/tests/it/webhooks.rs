@@ -176,7 +176,7 @@ async fn an_imported_dead_letter_calls_back_only_after_a_redrive() {
     let second = client.post("/dlq/import", letters).await.expect(200);
 
     let id = text(&first["results"][0], "id");
-    assert_eq!(first["results"][1]["field"], "deadLetters[1].task.runAt");
+    assert_eq!(first["results"][1]["field"], "deadLetters[1].task.runAt", "{first}");
     assert_eq!(second["results"][0], json!({"id": id, "replayed": true}));
     let dead = client.task(id).await;
     assert_eq!((text(&dead, "state"), text(&dead, "error"), &dead["attempts"]), ("DEAD", "no", &json!(2)));

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use api::ApiResult;
 use api::v1::DeadLetterBody;
+use api::{ApiResult, Code, Problem};
 use base::Millis;
 use queue::failure::{STACK_BYTES_MAX, TYPE_BYTES_MAX, cut_middle};
 use queue::op::{Create, ReadyAt};
 use queue::options::LastAttempt;
-
-use crate::error::{MapField, invalid_body};
 
 /// Adds the last attempt in `body` to a checked task.
 pub(super) fn arriving_dead<'a>(
@@ -17,13 +15,14 @@ pub(super) fn arriving_dead<'a>(
     body: &DeadLetterBody<'_>,
     error_bytes_max: usize,
 ) -> ApiResult<Create<'a>> {
+    let refusal = |field: &str, detail: &str| Box::new(Problem::new(Code::InvalidField, detail).field(field));
     if !matches!(create.schedule, ReadyAt::Now | ReadyAt::After(Millis(0))) {
-        return Err(invalid_body("a dead letter has no runAt or delaySeconds").map_field("runAt"));
+        return Err(refusal("runAt", "a dead letter has no runAt or delaySeconds"));
     }
     let options = Arc::make_mut(create.options.get_or_insert_default());
     // Such a key would be free at once, so a repeat would add the dead letter again.
     if options.idempotency_mode.is_some() {
-        return Err(invalid_body("a dead letter has no idempotencyMode").map_field("idempotencyMode"));
+        return Err(refusal("idempotencyMode", "a dead letter has no idempotencyMode"));
     }
     let kind = body.error_type.as_deref().unwrap_or_default();
     options.arrives_dead = Some(Box::new(LastAttempt {

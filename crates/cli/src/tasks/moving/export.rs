@@ -55,10 +55,11 @@ pub(crate) struct ExportArgs {
 }
 
 pub(crate) fn export(args: &ExportArgs) -> ExitCode {
+    // A socket serves a command without a token only if it names a tenant.
     let endpoint = if args.all_tenants { &args.endpoint.for_tenant(ALL_TENANTS) } else { &args.endpoint };
     call(endpoint, |client| async move {
+        let client = if args.all_tenants { endpoint.operator()? } else { client };
         let tenants = if args.all_tenants { Some(list_tenants(&client).await?) } else { None };
-        check_reads_all(&client, &args.queues).await?;
         let format = if args.all_tenants || args.dead_letters { FORMAT_ALL } else { FORMAT_LIVE };
         if is_stdout(&args.file) {
             return write_file(&client, args, tenants, Writer::begin(stdout()?, format)?).await;
@@ -186,6 +187,7 @@ struct Export<'a> {
 
 impl Export<'_> {
     async fn write(&self, file: &mut Writer) -> Result<(), CommandError> {
+        check_reads_all(self.client, &self.args.queues).await?;
         let queues = self.queues().await?;
         let policies = self.list::<Topic>("/v1/codeq/admin/topics", "topics", |topic| &topic.topic_name).await?;
         let schedules = self

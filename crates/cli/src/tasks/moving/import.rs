@@ -164,13 +164,12 @@ impl Import<'_> {
                     // The imported policy has the version 1.
                     self.client.delete_topic(&queue).await?;
                 }
-                self.put(&policy_path(&queue), &policy).await?;
+                put(&self.client, &policy_path(&queue), &policy).await?;
                 self.lines.policies += 1;
             }
             Line::Schedule(schedule) => self.set_schedule(&schedule).await?,
             Line::Limits { tenant, kind, values } => {
-                self.enter_tenant(Some(ALL_TENANTS.into()))?;
-                let set = self.put(&kind.path(&tenant), &values).await;
+                let set = put(&self.endpoint.operator()?, &kind.path(&tenant), &values).await;
                 set.inspect_err(|_| output::note(&format!("note: a limit of the tenant {tenant} was not set")))?;
                 self.lines.limits += 1;
             }
@@ -218,19 +217,19 @@ impl Import<'_> {
         rule.extend(schedule.first_multiple().map(|start| ("startAt".to_owned(), json!(start))));
         rule.extend(schedule.counts_from_start.then(|| ("countsFromStart".to_owned(), json!(true))));
         let path = format!("/v1/codeq/schedules/{}/{}", path_segment(queue), path_segment(name));
-        self.put(&path, &ScheduleBody { task: &task.0, rule: &rule }).await?;
+        put(&self.client, &path, &ScheduleBody { task: &task.0, rule: &rule }).await?;
         if *paused {
             self.client.pause_schedule(queue, name).await?;
         }
         self.lines.schedules += 1;
         Ok(())
     }
+}
 
-    async fn put(&self, path: &str, body: &impl Serialize) -> Result<(), CommandError> {
-        let body = serde_json::to_vec(body).map_err(anyhow::Error::from)?;
-        print_warnings(&self.client.send(AnyRequest::put(path).body(body)).await?);
-        Ok(())
-    }
+async fn put(client: &Client, path: &str, body: &impl Serialize) -> Result<(), CommandError> {
+    let body = serde_json::to_vec(body).map_err(anyhow::Error::from)?;
+    print_warnings(&client.send(AnyRequest::put(path).body(body)).await?);
+    Ok(())
 }
 
 fn policy_path(queue: &str) -> String {
