@@ -45,6 +45,20 @@ export interface components {
       /** @description The worker that acted, or that held the task. */
       workerId?: string;
     };
+    /** @description A dead letter that exists after the request. */
+    AddedDeadLetter: {
+      /** @description Its id in this cluster. */
+      id: string;
+      /** @description Whether an earlier request with its idempotency key has added it. */
+      replayed?: boolean;
+    };
+    /** @description The outcomes of imported dead letters, in the order of the request. */
+    AddedDeadLetters: {
+      /** @description One for each dead letter. */
+      results: (components["schemas"]["AddedDeadLetter"] | components["schemas"]["ItemProblem"])[];
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description A node that has become a member. */
     AddedMember: {
       /** @description Its id: 16 hexadecimal digits. */
@@ -815,6 +829,40 @@ export interface components {
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
+    /** @description The task of a dead letter. */
+    DeadTask: {
+      /** @description Maximum duration of an attempt, including extensions of its lease. */
+      attemptTimeoutSeconds?: number | null;
+      /** @description Name of the queue. */
+      command: string;
+      /**
+       * Format: date-time
+       * @description Time from which no worker gets the task. Takes precedence over `expiresInSeconds`.
+       */
+      expiresAt?: string | null;
+      /** @description Time from now after which no worker gets the task. */
+      expiresInSeconds?: number | null;
+      /** @description The fairness keys of a queue share its workers. */
+      fairnessKey?: string | null;
+      /** @description Key with which a repeated request returns the first task. */
+      idempotencyKey?: string | null;
+      /** @description Names with values, for searches. */
+      labels?: {
+        [key: string]: string;
+      } | null;
+      /** @description Maximum number of deliveries. 0 or less: the default (`queue.maxAttempts`). More than 1000000 counts as that. */
+      maxAttempts?: number | null;
+      /** @description Tasks of the queue with the same ordering key run one after the other. */
+      orderingKey?: string | null;
+      /** @description Any JSON value. */
+      payload: unknown;
+      /** @description 9 is claimed first. Less than 0 counts as 0, and more than 9 as 9. */
+      priority?: number | null;
+      /** @description Delays between the attempts. Absent members have the values of the queue. */
+      retry?: components["schemas"]["Backoff"] | null;
+      /** @description URL to notify when the task finishes. */
+      webhook?: string | null;
+    };
     /** @description A schedule with its queue and its name. */
     DeclaredSchedule: {
       /** @description Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
@@ -1231,6 +1279,24 @@ export interface components {
         | "truncated"
         | "webhook_delivered"
         | "webhook_failed";
+    };
+    /** @description A dead letter of another cluster. */
+    ImportedDeadLetter: {
+      /** @description Number of its attempts. More than its `maxAttempts` counts as that, and less than 0 as 0. */
+      attempts?: number | null;
+      /** @description Error of its last attempt. The server cuts the middle of a long one. */
+      error?: string | null;
+      /** @description Stack trace of the exception. The server cuts the middle of a long one. */
+      errorStack?: string | null;
+      /** @description Class of the exception. The task keeps 256 bytes. */
+      errorType?: string | null;
+      /** @description The task. */
+      task: components["schemas"]["DeadTask"];
+    };
+    /** @description Dead letters of another cluster. */
+    ImportedDeadLetters: {
+      /** @description The dead letters. */
+      deadLetters: components["schemas"]["ImportedDeadLetter"][];
     };
     /** @description The error of one item in a request that has several. */
     ItemProblem: {
@@ -3419,6 +3485,11 @@ export interface components {
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
+    /** @description A tenant of the cluster. */
+    Tenant: {
+      /** @description Its name. */
+      tenantId: string;
+    };
     /** @description The limits of all queues of a tenant together. An absent field means no limit; the server refuses 0. */
     TenantLimits: {
       /** @description How many tasks can start at once after a quiet time. */
@@ -3429,6 +3500,13 @@ export interface components {
       claimsPerMinute?: number | null;
       /** @description Maximum number of leased tasks at one time. */
       maxInFlight?: number | null;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description The tenants that have a queue, a schedule, a limit or a quota. */
+    TenantList: {
+      /** @description Ordered by name. */
+      tenants: components["schemas"]["Tenant"][];
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
@@ -3597,6 +3675,8 @@ export interface components {
         maxPayloadBytes?: number | null;
         /** @description Maximum number of ready and delayed tasks. The server refuses further ones. */
         maxPending?: number | null;
+        /** @description Maximum number of ready and delayed tasks with the same fairness key. The server refuses its further ones. */
+        maxPendingPerKey?: number | null;
       } | null;
       /** @description Maximum number of attempts, 1 to 100: the default for new tasks, and the most that they can have. */
       maxAttempts?: number | null;
@@ -3651,6 +3731,8 @@ export interface components {
       maxPayloadBytes?: number | null;
       /** @description Maximum number of ready and delayed tasks. The server refuses further ones. */
       maxPending?: number | null;
+      /** @description Maximum number of ready and delayed tasks with the same fairness key. The server refuses its further ones. */
+      maxPendingPerKey?: number | null;
     };
     /** @description A page of policies. */
     TopicPage: {
@@ -3868,6 +3950,8 @@ export type Abandon = components["schemas"]["Abandon"];
 export type Abandoned = components["schemas"]["Abandoned"];
 export type ActionDone = components["schemas"]["ActionDone"];
 export type Actor = components["schemas"]["Actor"];
+export type AddedDeadLetter = components["schemas"]["AddedDeadLetter"];
+export type AddedDeadLetters = components["schemas"]["AddedDeadLetters"];
 export type AddedMember = components["schemas"]["AddedMember"];
 export type Alarm = components["schemas"]["Alarm"];
 export type AllDepths = components["schemas"]["AllDepths"];
@@ -3913,6 +3997,7 @@ export type CreatedTask = components["schemas"]["CreatedTask"];
 export type CreatedTasks = components["schemas"]["CreatedTasks"];
 export type DeadGroup = components["schemas"]["DeadGroup"];
 export type DeadGroups = components["schemas"]["DeadGroups"];
+export type DeadTask = components["schemas"]["DeadTask"];
 export type DeclaredSchedule = components["schemas"]["DeclaredSchedule"];
 export type DeclaredSchedules = components["schemas"]["DeclaredSchedules"];
 export type DeleteValues = components["schemas"]["DeleteValues"];
@@ -3938,6 +4023,8 @@ export type HeartbeatItem = components["schemas"]["HeartbeatItem"];
 export type Heartbeats = components["schemas"]["Heartbeats"];
 export type History = components["schemas"]["History"];
 export type HistoryEntry = components["schemas"]["HistoryEntry"];
+export type ImportedDeadLetter = components["schemas"]["ImportedDeadLetter"];
+export type ImportedDeadLetters = components["schemas"]["ImportedDeadLetters"];
 export type ItemProblem = components["schemas"]["ItemProblem"];
 export type JoinRequest = components["schemas"]["JoinRequest"];
 export type JoinToken = components["schemas"]["JoinToken"];
@@ -4066,7 +4153,9 @@ export type TaskEnd = components["schemas"]["TaskEnd"];
 export type TaskEvent = components["schemas"]["TaskEvent"];
 export type TaskLogs = components["schemas"]["TaskLogs"];
 export type TaskPage = components["schemas"]["TaskPage"];
+export type Tenant = components["schemas"]["Tenant"];
 export type TenantLimits = components["schemas"]["TenantLimits"];
+export type TenantList = components["schemas"]["TenantList"];
 export type TenantQuota = components["schemas"]["TenantQuota"];
 export type TenantTasks = components["schemas"]["TenantTasks"];
 export type TimeReset = components["schemas"]["TimeReset"];
