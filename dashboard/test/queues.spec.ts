@@ -27,7 +27,7 @@ test("edit the policy of a queue @quick", async ({ dashboard, cluster }) => {
   await expect(limits).toContainText("This queue has no limits");
   await rules.getByRole("button", { name: "Edit policy" }).click();
   const dialog = dashboard.getByRole("dialog");
-  await dialog.getByLabel("Waiting tasks").fill("2");
+  await dialog.getByLabel("Waiting tasks", { exact: true }).fill("2");
   await dialog.getByLabel("First delay").fill("soon");
   await expect(dialog.getByRole("button", { name: /^Save.*First delay: write a duration/ })).toBeVisible();
   await dialog.getByLabel("First delay").fill("1m30s");
