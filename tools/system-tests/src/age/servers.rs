@@ -40,6 +40,8 @@ impl Servers {
         cluster.option("--webhook-targets", "127.0.0.0/8");
         cluster.option("--drain-delay", "0");
         cluster.option("--storage-segment-bytes", "1MiB");
+        // The least that the manual advises, so that tasks and keys leave memory.
+        cluster.option("--memory-budget", "128MiB");
         let clock = Clock::new(cluster.folder())?;
         let cluster = if count == 1 { cluster.single() } else { cluster };
         Ok(Servers { cluster, clock, count, program: program.to_owned(), flags: Vec::new(), requests: 0 })
