@@ -150,7 +150,8 @@ fn a_queue_with_a_limit_is_never_spread() {
 /// Returns the number of live tasks of the default tenant in each shard.
 fn tasks_by_shard(server: &MemoryServer) -> Vec<u64> {
     let usage = server.json(&["tenant", "quota", "default"]);
-    usage["shards"].as_array().unwrap().iter().map(|shard| shard["tasks"].as_u64().unwrap()).collect()
+    let shards = usage["shards"].as_array().expect("it is a list");
+    shards.iter().map(|shard| shard["tasks"].as_u64().expect("it is a number")).collect()
 }
 
 /// Goal: the policy in the file or the setting spreads a queue before its tasks arrive. A repeat finds each task, also
