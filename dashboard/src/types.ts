@@ -45,20 +45,6 @@ export interface components {
       /** @description The worker that acted, or that held the task. */
       workerId?: string;
     };
-    /** @description A dead letter that exists after the request. */
-    AddedDeadLetter: {
-      /** @description Its id in this cluster. */
-      id: string;
-      /** @description Whether an earlier request with its idempotency key has added it. */
-      replayed?: boolean;
-    };
-    /** @description The outcomes of imported dead letters, in the order of the request. */
-    AddedDeadLetters: {
-      /** @description One for each dead letter. */
-      results: (components["schemas"]["AddedDeadLetter"] | components["schemas"]["ItemProblem"])[];
-      /** @description The parts of the request that the server has changed or ignored. */
-      warnings?: components["schemas"]["Warning"][];
-    };
     /** @description A node that has become a member. */
     AddedMember: {
       /** @description Its id: 16 hexadecimal digits. */
@@ -101,6 +87,20 @@ export interface components {
       offset?: number | null;
       /** @description The text, with its line breaks. At most 16 KiB. */
       text: string;
+    };
+    /** @description A task that exists after the request. */
+    ArrivedTask: {
+      /** @description Its id in this cluster. */
+      id: string;
+      /** @description Whether an earlier request with its idempotency key has added it. */
+      replayed?: boolean;
+    };
+    /** @description The outcomes of imported tasks, in the order of the request. */
+    ArrivedTasks: {
+      /** @description One for each task. */
+      results: (components["schemas"]["ArrivedTask"] | components["schemas"]["ItemProblem"])[];
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
     };
     /** @description A file of a result. */
     Artifact: {
@@ -829,40 +829,6 @@ export interface components {
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
-    /** @description The task of a dead letter. */
-    DeadTask: {
-      /** @description Maximum duration of an attempt, including extensions of its lease. */
-      attemptTimeoutSeconds?: number | null;
-      /** @description Name of the queue. */
-      command: string;
-      /**
-       * Format: date-time
-       * @description Time from which no worker gets the task. Takes precedence over `expiresInSeconds`.
-       */
-      expiresAt?: string | null;
-      /** @description Time from now after which no worker gets the task. */
-      expiresInSeconds?: number | null;
-      /** @description The fairness keys of a queue share its workers. */
-      fairnessKey?: string | null;
-      /** @description Key with which a repeated request returns the first task. */
-      idempotencyKey?: string | null;
-      /** @description Names with values, for searches. */
-      labels?: {
-        [key: string]: string;
-      } | null;
-      /** @description Maximum number of deliveries. 0 or less: the default (`queue.maxAttempts`). More than 1000000 counts as that. */
-      maxAttempts?: number | null;
-      /** @description Tasks of the queue with the same ordering key run one after the other. */
-      orderingKey?: string | null;
-      /** @description Any JSON value. */
-      payload: unknown;
-      /** @description 9 is claimed first. Less than 0 counts as 0, and more than 9 as 9. */
-      priority?: number | null;
-      /** @description Delays between the attempts. Absent members have the values of the queue. */
-      retry?: components["schemas"]["Backoff"] | null;
-      /** @description URL to notify when the task finishes. */
-      webhook?: string | null;
-    };
     /** @description A schedule with its queue and its name. */
     DeclaredSchedule: {
       /** @description Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
@@ -1280,23 +1246,69 @@ export interface components {
         | "webhook_delivered"
         | "webhook_failed";
     };
-    /** @description A dead letter of another cluster. */
-    ImportedDeadLetter: {
-      /** @description Number of its attempts. More than its `maxAttempts` counts as that, and less than 0 as 0. */
+    /** @description A task whose last attempt has failed in another cluster. */
+    ImportedTask: {
+      /** @description Number of its attempts. The server limits it by `maxAttempts`, and counts less than 0 as 0. */
       attempts?: number | null;
+      /** @description Whether it is a dead letter. Otherwise it waits for its next attempt, and holds up its ordering key. */
+      dead?: boolean | null;
       /** @description Error of its last attempt. The server cuts the middle of a long one. */
       error?: string | null;
       /** @description Stack trace of the exception. The server cuts the middle of a long one. */
       errorStack?: string | null;
       /** @description Class of the exception. The task keeps 256 bytes. */
       errorType?: string | null;
-      /** @description The task. */
-      task: components["schemas"]["DeadTask"];
+      /** @description The task. A dead letter has no `runAt`, `delaySeconds` or `idempotencyMode`. */
+      task: {
+        /** @description Maximum duration of an attempt, including extensions of its lease. */
+        attemptTimeoutSeconds?: number | null;
+        /** @description Name of the queue. */
+        command: string;
+        /** @description Delay until the task becomes ready. */
+        delaySeconds?: number | null;
+        /**
+         * Format: date-time
+         * @description Time from which no worker gets the task. Takes precedence over `expiresInSeconds`.
+         */
+        expiresAt?: string | null;
+        /** @description Time from now after which no worker gets the task. */
+        expiresInSeconds?: number | null;
+        /** @description The fairness keys of a queue share its workers. */
+        fairnessKey?: string | null;
+        /** @description Key with which a repeated request returns the first task. */
+        idempotencyKey?: string | null;
+        /**
+         * @description How long the idempotency key is bound.
+         * @enum {string|null}
+         */
+        idempotencyMode?: "window" | "untilEnded" | "replace" | null;
+        /** @description Names with values, for searches. */
+        labels?: {
+          [key: string]: string;
+        } | null;
+        /** @description Maximum number of deliveries. 0 or less: the default (`queue.maxAttempts`). More than 1000000 counts as that. */
+        maxAttempts?: number | null;
+        /** @description Tasks of the queue with the same ordering key run one after the other. */
+        orderingKey?: string | null;
+        /** @description Any JSON value. */
+        payload: unknown;
+        /** @description 9 is claimed first. Less than 0 counts as 0, and more than 9 as 9. */
+        priority?: number | null;
+        /** @description Delays between the attempts. Absent members have the values of the queue. */
+        retry?: components["schemas"]["Backoff"] | null;
+        /**
+         * Format: date-time
+         * @description Time at which the task becomes ready. Takes precedence over `delaySeconds`.
+         */
+        runAt?: string | null;
+        /** @description URL to notify when the task finishes. */
+        webhook?: string | null;
+      };
     };
-    /** @description Dead letters of another cluster. */
-    ImportedDeadLetters: {
-      /** @description The dead letters. */
-      deadLetters: components["schemas"]["ImportedDeadLetter"][];
+    /** @description Retries and dead letters of another cluster. */
+    ImportedTasks: {
+      /** @description The tasks. */
+      tasks: components["schemas"]["ImportedTask"][];
     };
     /** @description The error of one item in a request that has several. */
     ItemProblem: {
@@ -3950,12 +3962,12 @@ export type Abandon = components["schemas"]["Abandon"];
 export type Abandoned = components["schemas"]["Abandoned"];
 export type ActionDone = components["schemas"]["ActionDone"];
 export type Actor = components["schemas"]["Actor"];
-export type AddedDeadLetter = components["schemas"]["AddedDeadLetter"];
-export type AddedDeadLetters = components["schemas"]["AddedDeadLetters"];
 export type AddedMember = components["schemas"]["AddedMember"];
 export type Alarm = components["schemas"]["Alarm"];
 export type AllDepths = components["schemas"]["AllDepths"];
 export type AppendLog = components["schemas"]["AppendLog"];
+export type ArrivedTask = components["schemas"]["ArrivedTask"];
+export type ArrivedTasks = components["schemas"]["ArrivedTasks"];
 export type Artifact = components["schemas"]["Artifact"];
 export type AttemptLog = components["schemas"]["AttemptLog"];
 export type Backoff = components["schemas"]["Backoff"];
@@ -3997,7 +4009,6 @@ export type CreatedTask = components["schemas"]["CreatedTask"];
 export type CreatedTasks = components["schemas"]["CreatedTasks"];
 export type DeadGroup = components["schemas"]["DeadGroup"];
 export type DeadGroups = components["schemas"]["DeadGroups"];
-export type DeadTask = components["schemas"]["DeadTask"];
 export type DeclaredSchedule = components["schemas"]["DeclaredSchedule"];
 export type DeclaredSchedules = components["schemas"]["DeclaredSchedules"];
 export type DeleteValues = components["schemas"]["DeleteValues"];
@@ -4023,8 +4034,8 @@ export type HeartbeatItem = components["schemas"]["HeartbeatItem"];
 export type Heartbeats = components["schemas"]["Heartbeats"];
 export type History = components["schemas"]["History"];
 export type HistoryEntry = components["schemas"]["HistoryEntry"];
-export type ImportedDeadLetter = components["schemas"]["ImportedDeadLetter"];
-export type ImportedDeadLetters = components["schemas"]["ImportedDeadLetters"];
+export type ImportedTask = components["schemas"]["ImportedTask"];
+export type ImportedTasks = components["schemas"]["ImportedTasks"];
 export type ItemProblem = components["schemas"]["ItemProblem"];
 export type JoinRequest = components["schemas"]["JoinRequest"];
 export type JoinToken = components["schemas"]["JoinToken"];

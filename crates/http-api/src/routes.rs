@@ -16,7 +16,7 @@ use crate::{cluster, dashboard, features, identity, openapi, queues, tasks};
 pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let groups = [
         tasks::create::routes(),
-        tasks::dead_letters::routes(),
+        tasks::import::routes(),
         tasks::claim::routes(),
         tasks::result::routes(),
         tasks::lease::routes(),

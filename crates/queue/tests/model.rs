@@ -371,14 +371,16 @@ fn options() -> impl Strategy<Value = TaskMetadata> {
     let mode = proptest::option::weighted(0.5, (0..2usize).prop_map(|place| IdempotencyMode::NAMES[place].0));
     let key = || proptest::option::weighted(0.5, (0..2usize).prop_map(|place| KEYS[place].into()));
     let rare = (proptest::option::weighted(0.3, retry), ms(20_000), ms(9_000), mode);
-    let last = (0..4u32).prop_map(|number| Box::new(LastAttempt { number, error: "old".into(), ..Default::default() }));
-    (rare, key(), key(), proptest::option::weighted(0.1, last)).prop_map(
-        |((retry, expires_in, attempt_timeout, mode), ordering_key, fairness_key, arrives_dead)| TaskMetadata {
+    let last = (0..4u32, any::<bool>()).prop_map(|(number, is_dead)| {
+        Box::new(LastAttempt { is_dead, number, error: "old".into(), ..Default::default() })
+    });
+    (rare, key(), key(), proptest::option::weighted(0.2, last)).prop_map(
+        |((retry, expires_in, attempt_timeout, mode), ordering_key, fairness_key, last_attempt)| TaskMetadata {
             retry,
             expires_in,
             attempt_timeout,
-            idempotency_mode: mode.filter(|_| arrives_dead.is_none()),
-            arrives_dead,
+            idempotency_mode: mode.filter(|_| last_attempt.as_ref().is_none_or(|last| !last.is_dead)),
+            last_attempt,
             ordering_key,
             fairness_key,
             ..TaskMetadata::default()
@@ -1285,8 +1287,9 @@ impl World {
         for (entry, line) in entries.iter().zip(&lines).skip(1) {
             let (index, what, from, to, attempt, count) = *line;
             let (Some(was), Some(is)) = (from, to) else { return Err(TestCaseError::fail(format!("{lines:?}"))) };
-            let arrives_dead = (before, index, what, was) == (first, first.0, HistoryKind::Dead, State::Delayed);
-            prop_assert!(state == from && (may_happen(what, was, is) || arrives_dead), "{what:?} in {lines:?}");
+            let is_imported = (before, index) == (first, first.0)
+                && ((what, was) == (HistoryKind::Dead, State::Delayed) || (what, was) == (HistoryKind::Retry, is));
+            prop_assert!(state == from && (may_happen(what, was, is) || is_imported), "{what:?} in {lines:?}");
             prop_assert!(index >= before.0 && index <= self.shard.entry().0, "{lines:?}");
             prop_assert!(entry.at <= self.shard.stamps().schedule);
             prop_assert!(count == 1 || what == HistoryKind::Extended, "{lines:?}");
@@ -1299,7 +1302,7 @@ impl World {
                 // The attempt of a late result.
                 HistoryKind::ResultRefused => {}
                 // The attempts in another cluster.
-                HistoryKind::Dead if arrives_dead => {}
+                _ if is_imported => {}
                 _ => prop_assert_eq!(attempt, attempts, "{:?}", lines),
             }
             match what {

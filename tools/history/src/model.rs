@@ -583,16 +583,20 @@ impl<'a> Model<'a> {
         let mut options = modelled_options(create.options.as_deref());
         match name.and_then(|key| self.bound.get(&(queue, key))) {
             // The task of a batch has waited for room, or needs none.
-            None if options.batch.is_some() || create.arrives_dead().is_some() => {}
+            None if options.batch.is_some() || create.last_attempt().is_some() => {}
             None => self.check_room_for(create)?,
             Some(binding) => {
                 let first = self.task(binding.task);
                 match self.match_key(create, binding) {
                     KeyMatch::Same => return Ok(Outcome::Replayed(first)),
                     KeyMatch::Other => return Err(Rejection::KeyConflict { first }),
+                    KeyMatch::Over if create.last_attempt().is_some() => {}
                     KeyMatch::Over => self.check_room_for(create)?,
                     KeyMatch::Replaced => {
                         self.check_growth(first.key.0, create.payload.len())?;
+                        if self.tasks[&first.key.0].options.fairness_key != options.fairness_key {
+                            self.check_room_of_key(create)?;
+                        }
                         self.end_cancelled(first.key.0, "REPLACED");
                     }
                 }
@@ -637,21 +641,31 @@ impl<'a> Model<'a> {
         };
         self.tasks.insert(key, item);
         self.join_keys(key, true);
-        if let Some(last) = create.arrives_dead() {
-            self.become_ready_after(key, 1);
-            self.item(key).attempts = last.number.min(max_attempts);
+        if let Some(last) = create.last_attempt() {
             // The model borrows its texts from the log, which has this one only as JSON.
-            self.end(key, State::Dead, None, Box::leak(last.error.clone()));
-            self.forget_callbacks(key);
-            return Ok(created(self.task(key), max_attempts));
+            let error = Box::leak(last.error.clone());
+            if last.is_dead {
+                self.become_ready_after(key, 1);
+                self.item(key).attempts = last.number.min(max_attempts);
+                self.end(key, State::Dead, None, error);
+                self.forget_callbacks(key);
+                return Ok(created(self.task(key), max_attempts));
+            }
+            self.item(key).attempts = last.number.min(max_attempts - 1);
+            self.item(key).error = error;
         }
         match create.schedule {
-            ReadyAt::Now => self.become_ready(key),
-            ReadyAt::After(delay) => self.become_ready_after(key, delay.0),
+            ReadyAt::After(delay @ Millis(1..)) => self.become_ready_after(key, delay.0),
             ReadyAt::At(ScheduleTime(time)) if time > self.schedule => {
                 self.become_delayed(key, Stage::DelayedBySchedule(time))
             }
-            ReadyAt::At(_) => self.become_ready(key),
+            _ if self.must_follow_due(key) => {
+                self.become_delayed(key, Stage::DelayedByLease(self.lease + self.outages))
+            }
+            _ => self.become_ready(key),
+        }
+        if create.last_attempt().is_some() {
+            self.reserve_turn(key);
         }
         Ok(created(self.task(key), max_attempts))
     }

@@ -115,7 +115,7 @@ pub(crate) fn modelled_options(options: Option<&TaskMetadata>) -> TaskMetadata {
     });
     TaskMetadata {
         absent_after_moves: None,
-        arrives_dead: None,
+        last_attempt: None,
         trace_parent: None,
         trace_state: None,
         dead_letter_topic: None,

@@ -34,10 +34,10 @@ pub use quota::{
 };
 pub use requests::{
     ArtifactBody, CallbackTask, CancelBody, ClaimBatchBody, ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody,
-    CreateBody, DeadLetterBody, DeadLettersBody, DeadTask, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody,
-    HeartbeatItem, LogBody, MissedRuns, NackBody, NoBody, OnRedrive, OverlappingRuns, PauseBody, RedriveAttempts,
-    RedriveBody, ReleaseBody, RenewBody, ResultBatchBody, ResultBody, ResultItem, SaveBody, SavedStateChoice,
-    ScheduleBody, ScheduledTask, SignInBody, SsoFinishBody, SsoStartBody, SubscribeBody, WhenFull,
+    CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, ImportBody, ImportedBody,
+    LogBody, MissedRuns, NackBody, NoBody, OnRedrive, OverlappingRuns, PauseBody, RedriveAttempts, RedriveBody,
+    ReleaseBody, RenewBody, ResultBatchBody, ResultBody, ResultItem, SaveBody, SavedStateChoice, ScheduleBody,
+    ScheduledTask, SignInBody, SsoFinishBody, SsoStartBody, SubscribeBody, WhenFull,
 };
 pub use topic::{
     Limits, QueueLimits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention,

@@ -25,16 +25,16 @@ pub struct CreatedTask<'a> {
     pub replayed: bool,
 }
 
-/// The outcomes of imported dead letters, in the order of the request.
+/// The outcomes of imported tasks, in the order of the request.
 #[derive(Debug, Serialize, JsonSchema)]
-pub struct AddedDeadLetters<'a> {
-    /// One for each dead letter.
-    pub results: Vec<Item<'a, AddedDeadLetter>>,
+pub struct ArrivedTasks<'a> {
+    /// One for each task.
+    pub results: Vec<Item<'a, ArrivedTask>>,
 }
 
-/// A dead letter that exists after the request.
+/// A task that exists after the request.
 #[derive(Debug, Serialize, JsonSchema)]
-pub struct AddedDeadLetter {
+pub struct ArrivedTask {
     /// Its id in this cluster.
     pub id: Id,
     /// Whether an earlier request with its idempotency key has added it.

@@ -109,13 +109,15 @@ json_object! {
 }
 
 json_object! {
-    /// A dead letter of another cluster.
-    #[schemars(rename = "ImportedDeadLetter")]
-    pub struct DeadLetterBody<'a> {
-        /// The task.
-        #[schemars(with = "DeadTask")]
+    /// A task whose last attempt has failed in another cluster.
+    #[schemars(rename = "ImportedTask")]
+    pub struct ImportedBody<'a> {
+        /// The task. A dead letter has no `runAt`, `delaySeconds` or `idempotencyMode`.
+        #[schemars(required)]
         task: CreateBody<'a> = "task",
-        /// Number of its attempts. More than its `maxAttempts` counts as that, and less than 0 as 0.
+        /// Whether it is a dead letter. Otherwise it waits for its next attempt, and holds up its ordering key.
+        dead: bool = "dead",
+        /// Number of its attempts. The server limits it by `maxAttempts`, and counts less than 0 as 0.
         attempts: Int = "attempts",
         /// Error of its last attempt. The server cuts the middle of a long one.
         error: Text<'a> = "error",
@@ -128,12 +130,12 @@ json_object! {
 }
 
 json_object! {
-    /// Dead letters of another cluster.
-    #[schemars(rename = "ImportedDeadLetters")]
-    pub struct DeadLettersBody<'a> {
-        /// The dead letters.
+    /// Retries and dead letters of another cluster.
+    #[schemars(rename = "ImportedTasks")]
+    pub struct ImportBody<'a> {
+        /// The tasks.
         #[schemars(required, length(min = 1, max = BATCH_ITEMS_MAX))]
-        dead_letters: Vec<DeadLetterBody<'a>> = "deadLetters",
+        tasks: Vec<ImportedBody<'a>> = "tasks",
         ..unknown
     }
 }
@@ -653,7 +655,6 @@ macro_rules! task_without {
     };
 }
 
-task_without!(DeadTask, "The task of a dead letter.", ["runAt", "delaySeconds", "idempotencyMode"]);
 task_without!(CallbackTask, "A task that a batch creates.", ["idempotencyKey", "idempotencyMode"]);
 task_without!(
     ScheduledTask,
@@ -675,7 +676,7 @@ fn new_task_without(generator: &mut SchemaGenerator, description: &str, fields: 
 
 impl<'de> json::Member<'de> for CreateBody<'de> {}
 impl json::Item for CreateBody<'_> {}
-impl json::Item for DeadLetterBody<'_> {}
+impl json::Item for ImportedBody<'_> {}
 impl json::Item for ArtifactBody<'_> {}
 impl json::Item for HeartbeatItem<'_> {}
 

@@ -3,7 +3,7 @@
 use base::Millis;
 
 use crate::format::history::History;
-use crate::rules::limits::{check_limits_for, check_payload};
+use crate::rules::limits::{check_key_limit, check_limits_for, check_payload};
 use crate::state::dirty::SaveState;
 use crate::state::extras::Extras;
 use crate::state::packed::Field;
@@ -14,10 +14,11 @@ use crate::task::idempotency::Duplicate;
 use crate::task::lifecycle::Ending;
 use crate::task::store::TaskStore;
 use crate::types::create::{Create, CreationKey, ReadyAt};
+use crate::types::failure::Failure;
 use crate::types::history::HistoryKind;
 use crate::types::id::TaskId;
 use crate::types::idempotency::REPLACED;
-use crate::types::options::TaskMetadata;
+use crate::types::options::{LastAttempt, TaskMetadata};
 use crate::types::outcome::{Created, Outcome};
 use crate::types::policy::ATTEMPTS_MAX;
 use crate::types::rejection::Rejection;
@@ -44,8 +45,9 @@ pub(crate) fn create(
     if create.starts_batch() {
         observer.check_new_batch(create.tenant)?;
     }
-    let last_attempt = create.arrives_dead();
-    if last_attempt.is_none() {
+    let last_attempt = create.last_attempt();
+    let dead = last_attempt.filter(|last| last.is_dead);
+    if last_attempt.is_none() || replaced.is_some() {
         admit(store, queue, create, replaced, observer)?;
     }
     let own = store.queue_policy(queue);
@@ -57,14 +59,17 @@ pub(crate) fn create(
     };
     let key = store.next_task_key();
     let id = store.id(key.0);
-    let due = match create.schedule {
+    let asked_due = match create.schedule {
         // A delayed task takes no turn of its keys, so its end changes no other task.
-        _ if last_attempt.is_some() => Some(store.due_after(Millis(1))),
+        _ if dead.is_some() => Some(store.due_after(Millis(1))),
         ReadyAt::Now | ReadyAt::After(Millis(0)) => None,
         ReadyAt::After(delay) => Some(store.due_after(delay)),
         ReadyAt::At(time) => (time > store.clocks().schedule).then_some(Due::Schedule(time)),
     };
+    let follows_due = || create.options.as_ref().is_some_and(|options| store.must_follow_due(queue, options));
+    let due = asked_due.or_else(|| follows_due().then(|| store.due_after(Millis(0))));
     let max_attempts = max_attempts.clamp(1, ATTEMPTS_MAX);
+    let attempts = last_attempt.map_or(0, |last| last.number.min(max_attempts - u32::from(!last.is_dead)));
     let key_text = creation_key.map(CreationKey::stored_text).unwrap_or_default();
     let texts = [(Field::Webhook, create.webhook), (Field::IdempotencyKey, key_text)];
     let extras = Extras::new(&texts, new_options(store, create, id), History::default()).stored();
@@ -80,21 +85,30 @@ pub(crate) fn create(
         stage: UNPLACED,
         extras,
         queue,
-        attempts: last_attempt.map_or(0, |last| last.number.min(max_attempts)),
+        attempts,
         max_attempts,
         priority,
         cancel_requested: false,
         saving: SaveState::default(),
     };
     store.change_queue(queue).totals.created += 1;
+    let retry = last_attempt.filter(|last| !last.is_dead);
+    if let Some(name) = task.ordering_key().filter(|_| retry.is_some() && due.is_some()) {
+        store.reserve_turn(queue, key.0, &name);
+    }
     let slot = store.enter(task, due);
     let to = Some(store.tasks().get(slot).state());
     store.note(slot, HistoryKind::Created, &HistoryNote { to, ..HistoryNote::default() });
+    if let Some(Failure { message: reason, details }) = retry.map(LastAttempt::failure) {
+        store.set_last_error(slot, reason, details.unwrap_or_default());
+        let note = HistoryNote { from: to, to, attempt: attempts, reason, details, ..HistoryNote::default() };
+        store.note(slot, HistoryKind::Retry, &note);
+    }
     store.count_transition(queue, Transition::Created);
     if create.starts_batch() {
         observer.on_batch_started(id, create, &store.context());
     }
-    if let Some(last) = last_attempt {
+    if let Some(last) = dead {
         // The other cluster has sent the webhook of this end.
         store.finish_unobserved(slot, &Ending::Dead(last.failure()));
     }
@@ -114,6 +128,10 @@ pub(super) fn admit(
     if let Some(slot) = replaced {
         check_payload(store, queue, create.payload)?;
         store.check_growth(slot, create.payload)?;
+        let name = create.options.as_ref().and_then(|options| options.fairness_key.as_deref());
+        if name != store.tasks().get(slot).text(Field::FairnessKey) {
+            check_key_limit(store, queue, create)?;
+        }
         store.finish(slot, &Ending::Cancelled { reason: REPLACED }, observer);
         return Ok(());
     }
@@ -130,7 +148,7 @@ fn new_options(store: &TaskStore, create: &Create<'_>, id: TaskId) -> Option<Tas
     let options = create.options.as_deref()?;
     let expires_at = options.expires_in.map(|length| store.clocks().schedule + length).or(options.expires_at);
     let mut options =
-        TaskMetadata { expires_at, expires_in: None, absent_after_moves: None, arrives_dead: None, ..options.clone() };
+        TaskMetadata { expires_at, expires_in: None, absent_after_moves: None, last_attempt: None, ..options.clone() };
     options.resolve_batch(id);
     Some(options).filter(|options| *options != TaskMetadata::default())
 }

@@ -16,6 +16,11 @@ pub(crate) fn check_limits(store: &TaskStore, queue: u32) -> Result<(), Rejectio
 /// Refuses a new task that would exceed those limits, or that of its fairness key.
 pub(crate) fn check_limits_for(store: &TaskStore, queue: u32, create: &Create<'_>) -> Result<(), Rejection> {
     check_limits(store, queue)?;
+    check_key_limit(store, queue, create)
+}
+
+/// Refuses a new task that would exceed the limit of its fairness key.
+pub(crate) fn check_key_limit(store: &TaskStore, queue: u32, create: &Create<'_>) -> Result<(), Rejection> {
     let Some(name) = create.options.as_ref().and_then(|options| options.fairness_key.as_ref()) else { return Ok(()) };
     let most = store.queue_policy(queue).and_then(|own| own.limits.pending_per_key);
     let pending = || store.tasks().queue(queue).keyed.as_ref().map_or(0, |keyed| keyed.pending(name));
@@ -62,6 +67,6 @@ pub(crate) fn queue_refusal(store: &TaskStore, encoded: &[u8]) -> Option<Rejecti
     // Apply decides on a task whose key is only in the checkpoint.
     checked
         .err()
-        .filter(|_| decode_creation(encoded).is_ok_and(|create| create.arrives_dead().is_none()))
+        .filter(|_| decode_creation(encoded).is_ok_and(|create| create.last_attempt().is_none()))
         .filter(|_| store.knows_key_of(create) && !store.is_repeat(queue, create) && !store.is_misplaced(queue, create))
 }

@@ -59,6 +59,11 @@ impl Delayed {
         lease.chain(schedule.take_while(move |_| order == Order::Schedule).map(|(time, key)| (time.0, *key)))
     }
 
+    /// Returns whether a task is due on these [clocks](delay_clocks), and still waits for the due phase.
+    pub(crate) fn has_due(&self, clocks: Stamps) -> bool {
+        overdue(self, clocks).next().is_some()
+    }
+
     /// Returns the due time of the first task, estimated on the schedule clock.
     pub(crate) fn next(&self, clocks: Stamps) -> Option<ScheduleTime> {
         let lease = self.lease.first().map(|(time, _)| Due::Lease(*time));
@@ -117,12 +122,16 @@ fn due_queues<T: Ord + Copy>(heads: &Heads<T>, now: T, limit: usize) -> Vec<u32>
     queues
 }
 
-/// Returns the due tasks of a queue in the order of their times, whatever their clocks.
+/// The distance between the two clocks varies by this much, because each is rounded on its own.
+const ROUNDING: Millis = Millis(1);
+
+/// Returns the due tasks of a queue in the order of their times, whatever their clocks. Start times get the benefit of
+/// the rounding, so they precede a task that was created behind them.
 fn overdue(delayed: &Delayed, now: Stamps) -> impl Iterator<Item = Overdue> {
     let delays = delayed.lease.range(..=(now.lease, u64::MAX));
     let starts = delayed.schedule.range(..=(now.schedule, u64::MAX));
     let mut delays = delays.map(move |(time, key)| (Reverse(now.lease - *time), *key)).peekable();
-    let mut starts = starts.map(move |(time, key)| (Reverse(now.schedule - *time), *key)).peekable();
+    let mut starts = starts.map(move |(time, key)| (Reverse(now.schedule - *time + ROUNDING), *key)).peekable();
     std::iter::from_fn(move || {
         delays.next_if(|delay| starts.peek().is_none_or(|start| delay < start)).or_else(|| starts.next())
     })

@@ -56,7 +56,7 @@ impl KeyedTasks {
 pub(crate) struct Turn {
     /// The task that has the turn.
     pub(crate) of: u64,
-    /// The held tasks, and delayed ones from which a redriven task has taken the turn. Those are newer than `of`.
+    /// The held tasks, and retries that have lost the turn to a redrive or were imported. Those are newer than `of`.
     pub(crate) waiting: KeySet,
 }
 

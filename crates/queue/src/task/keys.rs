@@ -6,6 +6,7 @@
 //! - Tasks with the same ordering key run one after the other. The first one that becomes ready gets the *turn* of the
 //!   key. It keeps the turn until it has ended, also between its attempts. Then the oldest one that is ready gets it.
 //!   A redriven task takes the turn from a newer one that is not leased. That one keeps its place, even if delayed.
+//!   While the due phase is behind with a queue, a new task becomes ready through it too, and so overtakes no due one.
 //! - Tasks with the same fairness key share a *lane*. The list of a priority contains the oldest one of each lane, or
 //!   as many as the weight of the key. When a worker claims it, the next task of the lane joins the end of the list, so
 //!   the lanes take turns. A lane that has reached its limit of leased tasks, or the limit of its rate, has no task in
@@ -19,6 +20,7 @@ use crate::state::lanes::{KeyedTasks, Rank, Turn, rank};
 use crate::state::packed::Field;
 use crate::state::task::{Slot, Stage, Task};
 use crate::task::store::TaskStore;
+use crate::types::options::TaskMetadata;
 
 impl TaskStore {
     pub(super) fn keyed(&mut self, queue: u32) -> &mut KeyedTasks {
@@ -55,6 +57,21 @@ impl TaskStore {
     /// Returns the task that has the turn of an ordering key.
     pub(crate) fn turn_holder(&self, queue: u32, name: &str) -> Option<u64> {
         Some(self.tasks.queue(queue).keyed.as_ref()?.turns.get(name)?.of)
+    }
+
+    /// Returns whether a new task must wait behind tasks that are due, because they can have its ordering key.
+    pub(crate) fn must_follow_due(&self, queue: u32, options: &TaskMetadata) -> bool {
+        options.ordering_key.is_some()
+            && self.has_adopted
+            && self.tasks.queue(queue).delayed.has_due(self.delay_clocks())
+    }
+
+    /// Gives a new delayed task its place among the tasks of its ordering key, as if it had already run.
+    pub(crate) fn reserve_turn(&mut self, queue: u32, key: u64, name: &str) {
+        let turn = self.keyed(queue).turns.entry(name.into()).or_insert_with(|| Turn { of: key, ..Turn::default() });
+        if turn.of != key {
+            turn.waiting.insert(key);
+        }
     }
 
     /// Adds a task with keys to the ready list, or holds it. The task has just become ready.

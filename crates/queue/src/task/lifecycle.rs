@@ -261,7 +261,7 @@ impl TaskStore {
     }
 
     /// Replaces the error of a live task.
-    fn set_last_error(&mut self, slot: Slot, message: &str, details: ErrorDetails<'_>) {
+    pub(crate) fn set_last_error(&mut self, slot: Slot, message: &str, details: ErrorDetails<'_>) {
         let (message, details) = match self.is_conserving {
             true => (beginning(message), None),
             false => (message.into(), details.stored(live_stack_bytes_max(message, self.policy.error_bytes_max))),

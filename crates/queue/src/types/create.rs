@@ -51,9 +51,9 @@ impl<'a> Create<'a> {
         self.options.as_ref().is_some_and(|options| options.starts_batch)
     }
 
-    /// Returns how the task has ended, if it is a dead letter of another cluster.
-    pub fn arrives_dead(&self) -> Option<&LastAttempt> {
-        self.options.as_ref()?.arrives_dead.as_deref()
+    /// Returns the last attempt of a task that has run in another cluster.
+    pub fn last_attempt(&self) -> Option<&LastAttempt> {
+        self.options.as_ref()?.last_attempt.as_deref()
     }
 }
 

@@ -79,9 +79,9 @@ pub struct TaskMetadata {
     /// queue. Only in the operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub absent_after_moves: Option<u32>,
-    /// The task is a dead letter of another cluster, and ends in the operation that creates it. Only in that operation.
+    /// The task is a retry or a dead letter of another cluster. Only in the operation.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub arrives_dead: Option<Box<LastAttempt>>,
+    pub last_attempt: Option<Box<LastAttempt>>,
     /// The type and the stack trace of the task's error. They are replaced or removed whenever the error changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<Box<StoredDetails>>,
@@ -93,10 +93,12 @@ pub struct TaskMetadata {
     pub logs: Option<Box<Logs>>,
 }
 
-/// How a dead letter has ended in another cluster.
+/// How the last attempt of a task has failed in another cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct LastAttempt {
+    /// Whether the task is a dead letter. Otherwise it waits for its next attempt, and holds up its ordering key.
+    pub is_dead: bool,
     /// The number of its attempts.
     pub number: u32,
     /// Its error.

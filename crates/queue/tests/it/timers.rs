@@ -82,3 +82,33 @@ fn a_queue_keeps_its_order_when_many_tasks_are_due() {
     let claimed: Vec<_> = std::iter::from_fn(|| claim(shard, "w")).map(|grant| grant.task.id).collect();
     assert_eq!(claimed, created);
 }
+
+/// Goal: a new task overtakes no due task of its ordering key that the due phase has not reached, even if it is created
+/// in the very millisecond of a start time and the clocks then round differently.
+#[test]
+fn a_new_task_follows_the_due_tasks_of_its_ordering_key() {
+    for has_start_time in [false, true] {
+        let shard = &mut adopted();
+        shard.machine.limit_due(4);
+        let due = Millis(1_000);
+        let time = if has_start_time { ReadyAt::At(shard.stamps.schedule + due) } else { ReadyAt::After(due) };
+        let with_key = |shard: &mut Shard, schedule| {
+            let options = TaskMetadata { ordering_key: Some("o".into()), ..TaskMetadata::default() }.stored();
+            match shard.apply(&Op::Create(Create { schedule, options, ..Create::new("acme", "mail", b"1") })) {
+                Outcome::Created(created) => created.id,
+                other => panic!("{other:?}"),
+            }
+        };
+        let mut expected: Vec<_> = (0..20).map(|_| create(shard, "mail", time)).collect();
+        expected.push(with_key(shard, time));
+        shard.advance(due);
+        let newer = with_key(shard, ReadyAt::Now);
+        shard.stamps.lease = shard.stamps.lease + Millis(1);
+        while shard.machine.next_due().overdue {
+            shard.tick();
+        }
+        let claimed: Vec<_> = std::iter::from_fn(|| claim(shard, "w")).map(|grant| grant.task.id).collect();
+        assert_eq!(claimed, expected);
+        assert_eq!(shard.task(newer).map(|task| task.state), Some(State::Ready));
+    }
+}

@@ -126,7 +126,7 @@ pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Admin, "GET /v1/codeq/webhooks"),
     (Admin, "POST /v1/codeq/webhooks/redeliver"),
     (Admin, "POST /v1/codeq/webhooks/secret"),
-    (Admin, "POST /v1/codeq/dlq/import"),
+    (Admin, "POST /v1/codeq/tasks/import"),
     (Admin, "POST /v1/codeq/dlq/purge"),
     (Admin, "POST /v1/codeq/dlq/redrive"),
     (Admin, "POST /v1/codeq/batches/{id}/redrive"),

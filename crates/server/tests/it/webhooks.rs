@@ -170,13 +170,14 @@ async fn an_imported_dead_letter_calls_back_only_after_a_redrive() {
     let mut receiver = Receiver::start(&[204]).await;
     let task = json!({"command": "mail", "payload": 1, "webhook": receiver.url, "idempotencyKey": "k"});
     let delayed = json!({"command": "mail", "payload": 2, "delaySeconds": 5});
-    let letters = json!({"deadLetters": [{"task": task, "attempts": 2, "error": "no"}, {"task": delayed}]});
+    let letters =
+        json!({"tasks": [{"task": task, "dead": true, "attempts": 2, "error": "no"}, {"task": delayed, "dead": true}]});
 
-    let first = client.post("/dlq/import", letters.clone()).await.expect(200);
-    let second = client.post("/dlq/import", letters).await.expect(200);
+    let first = client.post("/tasks/import", letters.clone()).await.expect(200);
+    let second = client.post("/tasks/import", letters).await.expect(200);
 
     let id = text(&first["results"][0], "id");
-    assert_eq!(first["results"][1]["field"], "deadLetters[1].task.runAt", "{first}");
+    assert_eq!(first["results"][1]["field"], "tasks[1].task.runAt", "{first}");
     assert_eq!(second["results"][0], json!({"id": id, "replayed": true}));
     let dead = client.task(id).await;
     assert_eq!((text(&dead, "state"), text(&dead, "error"), &dead["attempts"]), ("DEAD", "no", &json!(2)));

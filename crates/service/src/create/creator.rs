@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::v1::DeadLetterBody;
+use api::v1::ImportedBody;
 use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ScheduleTime, ShardId};
 use cluster::Freshness;
@@ -13,7 +13,7 @@ use queue::outcome::Created;
 use queue::{Payload, Rejection, State, TaskId, TaskView};
 
 use crate::caller::Caller;
-use crate::create::dead_letter::arriving_dead;
+use crate::create::imported::with_last_attempt;
 use crate::create::new_task::NewTask;
 use crate::create::own_values::OwnValues;
 use crate::create::routing::{Creations, Router};
@@ -156,21 +156,21 @@ impl TaskCreator {
         Ok(trace.add_to(create))
     }
 
-    /// Converts a task to the operation that adds it as the dead letter `body`.
+    /// Converts a task to the operation that adds it as the retry or dead letter `body`.
     ///
     /// # Errors
     /// The task is invalid, also for a dead letter, or a member is older than 0.6.
-    pub fn check_dead<'a>(
+    pub fn check_imported<'a>(
         &self,
         caller: Caller<'a>,
         mut task: NewTask<'a>,
-        body: &DeadLetterBody<'_>,
+        body: &ImportedBody<'_>,
         trace: &TraceContext,
     ) -> ApiResult<Create<'a>> {
         let now = self.shards.now();
         // A redrive would remove such an expiry too.
-        task.options.expires_at.take_if(|time| time.parse().is_some_and(|time| time <= now));
-        let create = arriving_dead(self.check_at(now, caller, task, trace)?, body, self.error_bytes_max)?;
+        task.options.expires_at.take_if(|time| body.dead == Some(true) && time.parse().is_some_and(|time| time <= now));
+        let create = with_last_attempt(self.check_at(now, caller, task, trace)?, body, self.error_bytes_max)?;
         self.shards.versions().require(create.since())?;
         Ok(create)
     }

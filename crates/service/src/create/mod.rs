@@ -4,7 +4,7 @@
 //! [`TaskCreator::create_all`] submits it.
 
 mod creator;
-mod dead_letter;
+mod imported;
 mod new_task;
 mod own_values;
 mod routing;

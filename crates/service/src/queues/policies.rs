@@ -177,8 +177,8 @@ impl Policies {
         }
         if was_spread || elsewhere > 0 {
             let detail = format!(
-                "the queue is no longer spread, and new tasks go to its home shard; as long as other shards have its \
-                 tasks (now {elsewhere}), the limits and the order apply in each shard on its own"
+                "the queue {command} is no longer spread, and new tasks go to its home shard; as long as other shards \
+                 have its tasks (now {elsewhere}), the limits and the order apply in each shard on its own"
             );
             caller.warnings.add("spread", detail);
         }

@@ -22,15 +22,26 @@ impl Model<'_> {
         all.take(count as usize).map(|(_, key)| key).collect()
     }
 
+    /// Whether a new task has an ordering key, and its queue has delayed tasks that are due.
+    pub(super) fn must_follow_due(&self, task: u64) -> bool {
+        let queue_of = |key: u64| (self.tasks[&key].tenant, self.tasks[&key].command);
+        let mut due =
+            overdue(&self.due_by_delay, self.lease + self.outages).chain(overdue(&self.due_by_schedule, self.schedule));
+        self.has_adopted
+            && self.tasks[&task].options.ordering_key.is_some()
+            && due.any(|(_, key)| queue_of(key) == queue_of(task))
+    }
+
     /// Returns the due tasks of an entry in which the queues take turns.
     pub(super) fn turns_of_due(&self) -> Vec<u64> {
         let limit = self.due_per_entry as usize;
         let (mut by_queue, mut served) = (BTreeMap::<_, BTreeSet<Overdue>>::new(), BTreeSet::new());
-        for (index, now) in [(&self.due_by_delay, self.lease + self.outages), (&self.due_by_schedule, self.schedule)] {
+        let clocks = [(&self.due_by_delay, self.lease + self.outages, 0), (&self.due_by_schedule, self.schedule, 1)];
+        for (index, now, rounding) in clocks {
             let mut queues = Vec::new();
-            for due @ (_, key) in overdue(index, now) {
+            for (Reverse(late), key) in overdue(index, now) {
                 let queue = (self.tasks[&key].tenant, self.tasks[&key].command);
-                by_queue.entry(queue).or_default().insert(due);
+                by_queue.entry(queue).or_default().insert((Reverse(late + rounding), key));
                 if !queues.contains(&queue) {
                     queues.push(queue);
                 }

@@ -142,6 +142,16 @@ impl<'a> Model<'a> {
         some.into_iter().for_each(|(_, task)| self.balance(task));
     }
 
+    /// Lets an imported retry hold up its ordering key while it is delayed.
+    pub(super) fn reserve_turn(&mut self, task: u64) {
+        let is_delayed = matches!(self.tasks[&task].stage, Stage::DelayedByLease(_) | Stage::DelayedBySchedule(_));
+        if let Some(key) = self.key_of(task, Kind::Ordering).filter(|_| is_delayed)
+            && *self.turns.entry(key).or_insert(task) != task
+        {
+            self.displaced.insert(task);
+        }
+    }
+
     /// Takes the turn from a newer task that is not leased, if a task that has just been redriven is ready.
     pub(super) fn reclaim_turn(&mut self, task: u64) {
         let is_ready = matches!(self.tasks[&task].stage, Stage::Held);

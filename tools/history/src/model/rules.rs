@@ -118,6 +118,11 @@ impl<'a> Model<'a> {
     pub(super) fn check_room_for(&self, create: &Create<'a>) -> Result<(), Rejection> {
         let queue = (create.tenant, create.command);
         self.check_room(queue)?;
+        self.check_room_of_key(create)
+    }
+
+    pub(super) fn check_room_of_key(&self, create: &Create<'a>) -> Result<(), Rejection> {
+        let queue = (create.tenant, create.command);
         let name = create.options.as_ref().and_then(|options| options.fairness_key.as_deref());
         match name.zip(self.rules(queue).and_then(|rules| rules.limits.pending_per_key)) {
             Some((name, most)) if self.pending_of_key(queue, name) >= most => Err(Rejection::KeyFull),

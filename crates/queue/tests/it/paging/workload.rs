@@ -142,8 +142,9 @@ impl Workload {
             ..TaskMetadata::default()
         };
         let is_dead = options.idempotency_mode.is_none() && self.rng.one_in(20);
-        let arrives_dead = is_dead.then(|| Box::new(LastAttempt { number: 1, ..LastAttempt::default() }));
-        let options = TaskMetadata { arrives_dead, ..options };
+        let has_run = is_dead || self.rng.one_in(20);
+        let last_attempt = has_run.then(|| Box::new(LastAttempt { is_dead, number: 1, ..LastAttempt::default() }));
+        let options = TaskMetadata { last_attempt, ..options };
         let payload = self.payload();
         let create = Create {
             priority: self.priority(),

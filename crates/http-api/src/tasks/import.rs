@@ -1,8 +1,8 @@
-//! `POST /dlq/import`: adds the dead letters of another cluster.
+//! `POST /tasks/import`: adds the retries and dead letters of another cluster.
 
-use api::v1::report::{AddedDeadLetter, AddedDeadLetters, Item};
+use api::v1::report::{ArrivedTask, ArrivedTasks, Item};
 use api::v1::task::Id;
-use api::v1::{DeadLetterBody, DeadLettersBody};
+use api::v1::{ImportBody, ImportedBody};
 use api::{ApiResult, Code, Problem};
 use auth::Action;
 use auth::rate_limits::Quota;
@@ -20,31 +20,31 @@ use crate::tasks::create::trace_context;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/dlq/import", Action::Administer, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/import", Action::Administer, |ctx, call, _| {
             Box::pin(import(&ctx.service.creator, &ctx.redirects, call))
         })
-        .named("importDeadLetters", "Add the dead letters of another cluster")
-        .audited("dead letters")
+        .named("importTasks", "Add retries and dead letters of another cluster")
+        .audited("imported tasks")
         .large_body()
         .quota(Quota::CreateTask)
-        .takes::<DeadLettersBody<'_>>()
-        .returns::<AddedDeadLetters<'_>>(200),
+        .takes::<ImportBody<'_>>()
+        .returns::<ArrivedTasks<'_>>(200),
     ]
 }
 
 async fn import(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
-    let body: DeadLettersBody<'_> = call.required_json()?;
+    let body: ImportBody<'_> = call.required_json()?;
     call.warn_of_parameters();
     body.unknown.iter().for_each(|name| call.warnings.unknown(name));
-    let letters = list("deadLetters", body.dead_letters.as_deref(), creator.batch_size_max())?;
+    let tasks = list("tasks", body.tasks.as_deref(), creator.batch_size_max())?;
     creator.check_running()?;
     let (trace, mut creations, mut creates) = (trace_context(call), Creations::default(), Vec::new());
-    for (index, letter) in letters.iter().enumerate() {
-        let checked = call.warnings.of_item("deadLetters", index, || check(creator, call, letter, &trace));
+    for (index, imported) in tasks.iter().enumerate() {
+        let checked = call.warnings.of_item("tasks", index, || check(creator, call, imported, &trace));
         creates.push(checked.as_ref().ok().cloned());
         match checked {
             Ok(create) => creator.add(&mut creations, create),
-            Err(problem) => creations.refuse(problem.map_field(&format!("deadLetters[{index}]"))),
+            Err(problem) => creations.refuse(problem.map_field(&format!("tasks[{index}]"))),
         }
     }
     redirects.check(call, creations.shards())?;
@@ -59,27 +59,27 @@ async fn import(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> Ap
         outcomes.push(outcome.await);
     }
     let added = |result: &CreateResult| match result {
-        CreateResult::New(created) => AddedDeadLetter { id: Id::new(created.id.text()), replayed: false },
-        CreateResult::Replayed(first) => AddedDeadLetter { id: Id::new(first.id.text()), replayed: true },
+        CreateResult::New(created) => ArrivedTask { id: Id::new(created.id.text()), replayed: false },
+        CreateResult::Replayed(first) => ArrivedTask { id: Id::new(first.id.text()), replayed: true },
     };
     let results = outcomes.iter().map(|outcome| Item::of(outcome, added)).collect();
-    Ok(Reply::of(200, &AddedDeadLetters { results }).at_all(submitted.positions))
+    Ok(Reply::of(200, &ArrivedTasks { results }).at_all(submitted.positions))
 }
 
 fn check<'a>(
     creator: &TaskCreator,
     call: &'a Call,
-    letter: &'a DeadLetterBody<'_>,
+    imported: &'a ImportedBody<'_>,
     trace: &TraceContext,
 ) -> ApiResult<Create<'a>> {
-    call.check_names(letter)?;
-    letter.unknown.iter().for_each(|name| call.warnings.unknown(name));
+    call.check_names(imported)?;
+    imported.unknown.iter().for_each(|name| call.warnings.unknown(name));
     let body =
-        letter.task.as_ref().ok_or_else(|| Problem::new(Code::InvalidField, "task is required").field("task"))?;
+        imported.task.as_ref().ok_or_else(|| Problem::new(Code::InvalidField, "task is required").field("task"))?;
     let check_task = || {
         call.check_names(body)?;
         check_outside_batch(body, &call.warnings)?;
-        creator.check_dead(call.caller(), NewTask::of_body(body, &call.warnings)?, letter, trace)
+        creator.check_imported(call.caller(), NewTask::of_body(body, &call.warnings)?, imported, trace)
     };
     check_task().map_err(|problem| problem.map_field("task"))
 }
