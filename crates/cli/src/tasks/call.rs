@@ -74,7 +74,12 @@ pub(crate) fn call_as<W: Future<Output = Result<(), CommandError>>>(
     endpoint: &EndpointArgs,
     work: impl FnOnce(Client) -> W,
 ) -> ExitCode {
-    match endpoint.client(side).and_then(|client| block_on(work(client))) {
+    conclude(async { work(endpoint.client(side)?).await })
+}
+
+/// Runs a command that creates its own clients, and returns the exit status.
+pub(crate) fn conclude(work: impl Future<Output = Result<(), CommandError>>) -> ExitCode {
+    match block_on(work) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(error)) => error.report(),
         Err(error) => CommandError::Local(error).report(),

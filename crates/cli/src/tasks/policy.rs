@@ -202,8 +202,18 @@ async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
 }
 
 async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
-    let header =
-        ["QUEUE", "VERSION", "IN FLIGHT", "RATE", "IN FLIGHT/KEY", "RATE/KEY", "CONSUMERS", "PENDING", "ATTEMPTS"];
+    let header = [
+        "QUEUE",
+        "VERSION",
+        "IN FLIGHT",
+        "RATE",
+        "IN FLIGHT/KEY",
+        "RATE/KEY",
+        "CONSUMERS",
+        "PENDING",
+        "ATTEMPTS",
+        "PENDING/KEY",
+    ];
     let row = |Topic { topic_name, version, policy, .. }: &Topic| {
         let limits = &policy.rules.limits;
         cells![
@@ -216,6 +226,7 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
             NonZero::new(policy.rules.max_consumers),
             limits.max_pending,
             NonZero::new(policy.rules.max_attempts),
+            limits.max_pending_per_key,
         ]
     };
     let query = vec![("prefix", args.prefix.clone())];

@@ -10,7 +10,7 @@ use client::{AnyRequest, Client, TenantPolicy, path_segment};
 use crate::output;
 use crate::output::record::{Format, render};
 use crate::output::table::{cells, columns};
-use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::call::{CallArgs, CommandError, call, conclude};
 use crate::tasks::limit::{Limit, limit};
 use crate::tasks::rate::{RateOptions, interval};
 
@@ -89,8 +89,8 @@ pub(crate) struct StorageArgs {
 
 pub(crate) fn run(command: &TenantCommand) -> ExitCode {
     match command {
-        TenantCommand::List(args) => call(&args.endpoint, |client| async move {
-            let answer = client.send(AnyRequest::get("/v1/codeq/tenants")).await?;
+        TenantCommand::List(args) => conclude(async {
+            let answer = args.endpoint.operator()?.send(AnyRequest::get("/v1/codeq/tenants")).await?;
             args.print_as(&answer, |list: &TenantList| {
                 list.tenants.iter().map(|tenant| tenant.tenant_id.as_str()).collect::<Vec<_>>().join("\n")
             })

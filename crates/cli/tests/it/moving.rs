@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::process::request;
 use crate::task::MemoryServer;
+use crate::test_server::Fixture;
 
 /// Runs a command that must succeed, and returns its output.
 #[track_caller]
@@ -283,6 +284,64 @@ fn all_tenants_move_with_their_quotas_and_dead_letters() {
     });
     assert_eq!(before, after);
     [origin, source, target].into_iter().for_each(MemoryServer::stop);
+}
+
+/// Goal: the tasks of an ordering key run in the same order after a move, also with a redrive and a new task.
+#[test]
+fn ordering_keys_keep_their_retries_and_dead_letters_in_place() {
+    let folder = tempfile::tempdir().unwrap();
+    let [file, plain] = ["all.jsonl", "plain.jsonl"].map(|name| folder.path().join(name).display().to_string());
+    let (source, target) = (MemoryServer::start(&[]), MemoryServer::start(&["--shards", "2"]));
+    let key = ["--ordering-key", "o"];
+    source.create("mail", "1", &["--ordering-key", "o", "--max-attempts", "1"]);
+    source.create("mail", "2", &key);
+    source.create("mail", "3", &key);
+    source.create("mail", "4", &["--ordering-key", "o", "--delay", "1h"]);
+    source.create("mail", "5", &key);
+    attempt(&source, "mail", &["nack"]);
+    attempt(&source, "mail", &["nack", "--delay", "10m", "--reason", "busy"]);
+
+    assert!(run(&source, &["export", &plain]).contains("can overtake the retries of their ordering keys (1)"));
+    run(&source, &["export", &file, "--dead-letters"]);
+    run(&target, &["import", &file]);
+
+    for server in [source, target] {
+        server.create("mail", "6", &key);
+        assert_eq!(server.run(&["task", "claim", "mail"]).status, Some(10), "the retry holds up its key");
+        let all = tasks(&server, "mail");
+        let task = |payload: u64| all.iter().find(|task| task["payload"] == payload).unwrap();
+        assert_eq!((&task(2)["attempts"], &task(2)["lastError"]), (&json!(1), &json!("busy")));
+        for (payload, action) in [(1, "redrive"), (2, "edit"), (4, "edit")] {
+            let id = task(payload)["id"].as_str().unwrap();
+            let when: &[&str] = if action == "edit" { &["--delay", "0s"] } else { &[] };
+            run(&server, &[&["task", action, id], when].concat());
+        }
+        let order = [(); 6].map(|()| attempt(&server, "mail", &["complete"])["payload"].clone());
+        assert_eq!(order, [1, 2, 3, 4, 5, 6]);
+        server.stop();
+    }
+}
+
+/// Goal: a policy refuses no schedule that the source has accepted, and its window applies to the imported keys.
+#[test]
+fn a_policy_binds_imported_keys_and_refuses_no_schedule() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("tasks.jsonl").display().to_string();
+    let source = MemoryServer::start(&[]);
+    let mut target = Fixture::start(&[]);
+    let url = format!("http://{}", target.addr);
+    let import = || crate::process::run(&["import", &file, "--timeout", "2m"], &[("CODEQ_ENDPOINTS", &url)]).output;
+    run(&source, &["schedule", "set", "mail", "rare", "\"long payload\"", "--every", "100d"]);
+    run(&source, &["queue", "policy", "set", "mail", "--idempotency-window", "7d", "--max-payload-bytes", "2"]);
+    source.create("mail", "1", &["--idempotency-key", "k"]);
+
+    run(&source, &["export", &file]);
+    assert!(import().contains("tasks 1, policies 1, schedules 1"));
+
+    assert_eq!(target.ask("advance 172800000"), "ok");
+    assert!(import().contains("tasks that existed: 1"));
+    source.stop();
+    target.stop();
 }
 
 /// Goal: what cannot move stops the export or is reported, and an import refuses an incomplete file as a whole.

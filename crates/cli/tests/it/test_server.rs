@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use crate::process::{codeq, eventually, run, send};
 
 /// A test server. It also stops after a failed test, because its input ends.
-struct Fixture {
+pub(crate) struct Fixture {
     child: Child,
     answers: Lines<BufReader<ChildStdout>>,
-    addr: String,
+    pub(crate) addr: String,
 }
 
 impl Fixture {
-    fn start(flags: &[&str]) -> Fixture {
+    pub(crate) fn start(flags: &[&str]) -> Fixture {
         let mut command = codeq(&["test-server"], &[("CODEQ_SHARDS", "ignored")]);
         let mut child = command.args(flags).stdin(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("it starts");
         let mut answers = BufReader::new(child.stdout.take().expect("a pipe")).lines();
@@ -23,7 +23,7 @@ impl Fixture {
         Fixture { child, answers, addr: url.strip_prefix("http://").expect("a URL").to_owned() }
     }
 
-    fn ask(&mut self, line: &str) -> String {
+    pub(crate) fn ask(&mut self, line: &str) -> String {
         writeln!(self.child.stdin.as_mut().expect("a pipe"), "{line}").expect("it reads");
         self.answers.next().expect("a line").expect("text")
     }
@@ -38,7 +38,7 @@ impl Fixture {
         send("GET", &self.addr, "/metrics", None, "").expect("it answers").body.lines().any(|line| line == sample)
     }
 
-    fn stop(mut self) {
+    pub(crate) fn stop(mut self) {
         // Waiting closes its input.
         assert!(self.child.wait().expect("it ends").success());
     }

@@ -21,7 +21,15 @@ const REQUEST_BYTES_MAX: usize = 256 << 10;
 pub(super) enum Kind {
     #[default]
     Live,
+    Retry,
     Dead,
+}
+
+impl Kind {
+    /// Returns the kind of a task that is no dead letter.
+    pub(super) fn of_live(task: &Task) -> Kind {
+        if task.failure.is_empty() { Kind::Live } else { Kind::Retry }
+    }
 }
 
 /// What has become of the tasks of an import.
@@ -43,10 +51,10 @@ pub(super) struct Delivery {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(untagged)]
 enum Body<'a> {
-    Tasks(Vec<Creation<'a>>),
-    DeadLetters(Vec<DeadLetter<'a>>),
+    New { tasks: Vec<Creation<'a>> },
+    Attempted { tasks: Vec<Attempted<'a>> },
 }
 
 #[derive(Serialize)]
@@ -58,8 +66,9 @@ struct Creation<'a> {
 }
 
 #[derive(Serialize)]
-struct DeadLetter<'a> {
+struct Attempted<'a> {
     task: Creation<'a>,
+    dead: bool,
     #[serde(flatten)]
     failure: &'a Fields,
 }
@@ -100,10 +109,11 @@ impl Delivery {
             options: &task.options,
         });
         let (path, body, id_field) = match self.kind {
-            Kind::Live => ("/v1/codeq/tasks/batch", Body::Tasks(creations.collect()), "task.id"),
-            Kind::Dead => {
-                let letters = creations.zip(&self.tasks).map(|(task, of)| DeadLetter { task, failure: &of.failure });
-                ("/v1/codeq/dlq/import", Body::DeadLetters(letters.collect()), "id")
+            Kind::Live => ("/v1/codeq/tasks/batch", Body::New { tasks: creations.collect() }, "task.id"),
+            Kind::Retry | Kind::Dead => {
+                let dead = self.kind == Kind::Dead;
+                let tasks = creations.zip(&self.tasks).map(|(task, of)| Attempted { task, dead, failure: &of.failure });
+                ("/v1/codeq/tasks/import", Body::Attempted { tasks: tasks.collect() }, "id")
             }
         };
         let request = AnyRequest::post(path, serde_json::to_vec(&body).map_err(anyhow::Error::from)?, Repeat::Always);
@@ -133,9 +143,9 @@ impl TaskCounts {
         let Problem { code, field, detail, error, .. } = parse(result)?;
         match (code.as_str(), kind) {
             ("", _) if find(result, "replayed") == Some("true") => self.known += 1,
-            ("", Kind::Live) => self.live += 1,
+            ("", Kind::Live | Kind::Retry) => self.live += 1,
             ("", Kind::Dead) => self.dead += 1,
-            (_, Kind::Live) if field.is_some_and(|field| field.ends_with(".expiresAt")) => {
+            (_, Kind::Live | Kind::Retry) if field.as_ref().is_some_and(|field| field.ends_with(".expiresAt")) => {
                 output::note(&format!("warning: task {id} of {queue} is left out: it expires before it can run"));
                 self.expired += 1;
             }

@@ -1,8 +1,8 @@
 //! `codeq export`. It only reads from the cluster.
 //!
-//! Pauses come first in the file, so that the tasks of a paused queue are never claimed. A policy follows the live
-//! tasks, so that its limits and tiers do not refuse or change tasks that the source has accepted. Dead letters follow
-//! the policy, which decides their retention. Then come the schedules, and last the limits and quotas of tenants.
+//! Pauses come first in the file, so that the tasks of a paused queue are never claimed. Policies follow the tasks and
+//! the schedules, so that their limits and tiers do not refuse or change what the source has accepted. Last come the
+//! limits and quotas of tenants.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use crate::output;
 use crate::pipes::{is_stdout, stdout};
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::tokens::Side;
-use crate::tasks::call::{CommandError, call};
+use crate::tasks::call::{CommandError, conclude};
 use crate::tasks::moving::file::{FORMAT_ALL, FORMAT_LIVE, Fields, JsonText, LimitKind, Line, Schedule, Writer};
 use crate::tasks::moving::queue_export::{QueueExport, has_changed, live_tasks};
 use crate::tasks::moving::source_task::copy;
@@ -41,7 +41,7 @@ pub(crate) struct ExportArgs {
     /// Export only this queue. Can be given several times.
     #[arg(long = "queue", value_name = "QUEUE")]
     queues: Vec<String>,
-    /// Export dead letters too. Importing them needs version 0.6.
+    /// Export dead letters too, and keep the place of each retry in its ordering key. The import needs version 0.6.
     #[arg(long)]
     dead_letters: bool,
     /// Export all tenants, with their dead letters, limits and quotas. For operators of a cluster of version 0.6.
@@ -55,10 +55,8 @@ pub(crate) struct ExportArgs {
 }
 
 pub(crate) fn export(args: &ExportArgs) -> ExitCode {
-    // A socket serves a command without a token only if it names a tenant.
-    let endpoint = if args.all_tenants { &args.endpoint.for_tenant(ALL_TENANTS) } else { &args.endpoint };
-    call(endpoint, |client| async move {
-        let client = if args.all_tenants { endpoint.operator()? } else { client };
+    conclude(async {
+        let client = if args.all_tenants { args.endpoint.operator()? } else { args.endpoint.client(Side::Producer)? };
         let tenants = if args.all_tenants { Some(list_tenants(&client).await?) } else { None };
         let format = if args.all_tenants || args.dead_letters { FORMAT_ALL } else { FORMAT_LIVE };
         if is_stdout(&args.file) {
@@ -200,11 +198,8 @@ impl Export<'_> {
         if let Some(name) = self.args.queues.iter().find(|name| !is_known(name)) {
             return Err(CommandError::NotFound(format!("error: the tenant has no queue {name}")));
         }
-        let policies: BTreeMap<String, Members> =
-            policies.into_iter().map(|(topic, members)| (topic.topic_name, members)).collect();
         for queue in &queues {
-            let policy = policies.get(&queue.command).map(|members| parse(members["policy"].get())).transpose()?;
-            self.write_queue(queue, policy, file).await?;
+            self.write_queue(queue, file).await?;
         }
         self.check_waiting().await?;
         for (schedule, members) in &schedules {
@@ -216,6 +211,9 @@ impl Export<'_> {
                 rule: copy(members, &RULE),
                 counts_from_start: schedule.counts_from_start,
             }))?;
+        }
+        for (topic, members) in policies {
+            file.write(&Line::Policy { queue: topic.topic_name, policy: parse(members["policy"].get())? })?;
         }
         self.check_unchanged(&queues).await
     }
@@ -240,8 +238,8 @@ impl Export<'_> {
         Ok(queues.into_iter().map(|(queue, _)| queue).collect())
     }
 
-    /// Writes the pause, the tasks and the policy of a queue.
-    async fn write_queue(&self, queue: &Queue, policy: Option<Fields>, file: &mut Writer) -> Result<(), CommandError> {
+    /// Writes the pause and the tasks of a queue.
+    async fn write_queue(&self, queue: &Queue, file: &mut Writer) -> Result<(), CommandError> {
         let name = &queue.command;
         if queue.paused {
             file.write(&Line::Pause { queue: name.clone(), reason: queue.pause_reason.clone() })?;
@@ -249,24 +247,12 @@ impl Export<'_> {
         if let Some(end) = queue.paused_until {
             output::note(&format!("warning: the pause of {name} moves without its end, {end}"));
         }
-        let has_dead = self.args.dead_letters || self.args.all_tenants;
-        if let (dead @ 1.., false) = (queue.dlq, has_dead) {
+        if let (dead @ 1.., FORMAT_LIVE) = (queue.dlq, file.format) {
             output::note(&format!("warning: the dead letters of {name} do not move ({dead}); use --dead-letters"));
         }
         let directory =
             if is_stdout(&self.args.file) { std::env::temp_dir() } else { self.args.file.with_file_name(".") };
-        let mut export = QueueExport::new(self.client, file, &directory, name, self.args.force)?;
-        if live_tasks(queue) > 0 {
-            export.write_live().await?;
-        }
-        if let Some(policy) = policy {
-            export.file.write(&Line::Policy { queue: name.clone(), policy })?;
-        }
-        // A lease can have expired since the queue was read.
-        if has_dead && queue.dlq + queue.in_progress > 0 {
-            export.write_dead().await?;
-        }
-        Ok(())
+        QueueExport::new(self.client, file, &directory, name, self.args.force)?.write_tasks(queue).await
     }
 
     /// Fails, or warns with `--force`, if tasks for the exported queues wait in batches.

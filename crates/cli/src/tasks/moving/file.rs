@@ -20,7 +20,7 @@ use crate::output;
 /// The version of the format of a file with the live work of one tenant. Every release reads it.
 pub(super) const FORMAT_LIVE: u32 = 1;
 
-/// The version of the format of a file that can also have dead letters and tenants.
+/// The version of the format of a file that can also have dead letters, retries and tenants.
 pub(super) const FORMAT_ALL: u32 = 2;
 
 /// Fields of a request, by their names in the API.
@@ -131,7 +131,7 @@ pub(super) struct Task {
     /// The headers of the creation: its trace context.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) headers: BTreeMap<String, String>,
-    /// How a dead letter has ended.
+    /// How the last attempt of a dead letter has failed, or that of a retry that holds up its ordering key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) failure: Fields,
 }
@@ -183,6 +183,7 @@ impl From<JsonText> for String {
 /// Writes a file.
 pub(super) struct Writer {
     file: BufWriter<File>,
+    pub(super) format: u32,
     counts: LineCounts,
 }
 
@@ -195,7 +196,7 @@ impl Writer {
 
     /// Begins an export in an open file or a pipe.
     pub(super) fn begin(file: File, format: u32) -> anyhow::Result<Writer> {
-        let mut writer = Writer { file: BufWriter::new(file), counts: LineCounts::default() };
+        let mut writer = Writer { file: BufWriter::new(file), format, counts: LineCounts::default() };
         writer.write(&Line::Begin { format })?;
         Ok(writer)
     }
@@ -235,8 +236,8 @@ pub(super) type QueueName = (Option<String>, String);
 #[derive(Default)]
 pub(super) struct Outline {
     pub(super) has_tenants: bool,
-    /// Whether to spread a queue, if its policy decides that.
-    pub(super) spread: BTreeMap<QueueName, bool>,
+    /// The part of a policy that must precede the tasks of its queue.
+    pub(super) early_policies: BTreeMap<QueueName, Fields>,
 }
 
 /// Checks that a file is an export with its last line. Users remove or add other lines, so that causes only a warning.
@@ -268,13 +269,21 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
             Line::Tenant { name } => (outline.has_tenants, tenant) = (true, Some(name)),
             Line::End { .. } => tenant = None,
             Line::Policy { queue, policy } => {
-                outline.spread.extend(spreads(&policy).map(|spreads| ((tenant.clone(), queue), spreads)));
+                outline.early_policies.extend(early_part(policy).map(|part| ((tenant.clone(), queue), part)));
             }
             _ => {}
         }
     }
     ensure!(has_ended, "{name} is incomplete: its last line is missing; export again");
     Ok(outline)
+}
+
+/// Returns what a policy decides when a task arrives, without what could refuse or change the task.
+fn early_part(mut policy: Fields) -> Option<Fields> {
+    let spread = spreads(&policy);
+    policy.retain(|name, _| ["idempotencyWindowSeconds", "retentionSeconds", "retention"].contains(&name.as_str()));
+    policy.extend(spread.map(|spread| ("spread".to_owned(), spread.into())));
+    Some(policy).filter(|policy| !policy.is_empty())
 }
 
 /// Returns whether a policy spreads its queue, unless it leaves that to the settings.

@@ -20,7 +20,7 @@ use crate::output::progress::Progress;
 use crate::pipes::InputFile;
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::tokens::Side;
-use crate::tasks::call::{CommandError, call, print_warnings};
+use crate::tasks::call::{CommandError, conclude, print_warnings};
 use crate::tasks::moving::delivery::{Delivery, Kind, TaskCounts};
 use crate::tasks::moving::export::ALL_TENANTS;
 use crate::tasks::moving::file::{self, Fields, Line, LineCounts, Outline, QueueName, Schedule, Task};
@@ -35,20 +35,22 @@ pub(crate) struct ImportArgs {
 }
 
 pub(crate) fn import(args: &ImportArgs) -> ExitCode {
-    call(&args.endpoint, |client| async move {
+    conclude(async {
         let input = InputFile::named(&args.file)?;
-        let Outline { has_tenants, spread } = file::check(input.path())?;
+        let Outline { has_tenants, early_policies } = file::check(input.path())?;
         if let Some(tenant) = args.endpoint.tenant().filter(|tenant| has_tenants && *tenant != ALL_TENANTS) {
             let advice = "remove --tenant and CODEQ_TENANT, or export only that tenant";
             return Err(anyhow!("the file names its tenants, so it cannot be imported into {tenant}; {advice}").into());
         }
+        let client = if has_tenants { args.endpoint.operator()? } else { args.endpoint.client(Side::Producer)? };
         let _notice = Notice::new("the import is incomplete; repeat the command, it creates no duplicates".into());
         let mut import = Import {
             endpoint: &args.endpoint,
             tenant: None,
+            unnamed: client.clone(),
             client,
             delivery: Delivery::default(),
-            spread,
+            early_policies,
             provisional: BTreeSet::new(),
             prefix: Prefix::default(),
             position: Position::beside(input.path()),
@@ -76,10 +78,12 @@ struct Import<'a> {
     /// The tenant that the file has named last, and the client for it.
     tenant: Option<String>,
     client: Client,
+    /// The client for lines outside of a tenant.
+    unnamed: Client,
     delivery: Delivery,
-    /// See [`Outline::spread`]. A queue leaves the map at its first task.
-    spread: BTreeMap<QueueName, bool>,
-    /// The queues that have a policy only to spread them or not, until the exported one follows.
+    /// See [`Outline::early_policies`]. A queue leaves the map at its first task.
+    early_policies: BTreeMap<QueueName, Fields>,
+    /// The queues that have such a policy, until the whole one follows.
     provisional: BTreeSet<QueueName>,
     /// The lines that were read, including those of `delivery`.
     prefix: Prefix,
@@ -102,7 +106,7 @@ impl Import<'_> {
         for line in file::read(path)? {
             let line = line?;
             let can_join = match &line {
-                Line::Task(task) => self.delivery.has_room(Kind::Live, task),
+                Line::Task(task) => self.delivery.has_room(Kind::of_live(task), task),
                 Line::DeadLetter(task) => self.delivery.has_room(Kind::Dead, task),
                 _ => false,
             };
@@ -150,10 +154,13 @@ impl Import<'_> {
                 self.lines.tenants += 1;
             }
             Line::Task(task) => {
-                self.place_queue(&task).await?;
-                self.delivery.push(Kind::Live, task);
+                self.prepare_queue(&task).await?;
+                self.delivery.push(Kind::of_live(&task), task);
             }
-            Line::DeadLetter(task) => self.delivery.push(Kind::Dead, task),
+            Line::DeadLetter(task) => {
+                self.prepare_queue(&task).await?;
+                self.delivery.push(Kind::Dead, task);
+            }
             Line::Pause { queue, reason } => {
                 let path = format!("/v1/codeq/queues/{}/pause", path_segment(&queue));
                 let body = json!({"reason": reason}).to_string();
@@ -164,10 +171,14 @@ impl Import<'_> {
                     // The imported policy has the version 1.
                     self.client.delete_topic(&queue).await?;
                 }
-                put(&self.client, &policy_path(&queue), &policy).await?;
+                let set = put(&self.client, &policy_path(&queue), &policy).await;
+                set.inspect_err(|_| output::note(&format!("note: the policy of {queue} was not set")))?;
                 self.lines.policies += 1;
             }
-            Line::Schedule(schedule) => self.set_schedule(&schedule).await?,
+            Line::Schedule(schedule) => {
+                let (set, Schedule { name, queue, .. }) = (self.set_schedule(&schedule).await, &schedule);
+                set.inspect_err(|_| output::note(&format!("note: the schedule {name} of {queue} was not set")))?;
+            }
             Line::Limits { tenant, kind, values } => {
                 let set = put(&self.endpoint.operator()?, &kind.path(&tenant), &values).await;
                 set.inspect_err(|_| output::note(&format!("note: a limit of the tenant {tenant} was not set")))?;
@@ -180,19 +191,21 @@ impl Import<'_> {
     /// Sends the following requests for `tenant`, or else for the tenant of the command.
     fn enter_tenant(&mut self, tenant: Option<String>) -> anyhow::Result<()> {
         if tenant != self.tenant {
-            let named = tenant.as_ref().map(|name| self.endpoint.for_tenant(name));
-            self.client = named.as_ref().unwrap_or(self.endpoint).client(Side::Producer)?;
+            self.client = match &tenant {
+                Some(name) => self.endpoint.for_tenant(name).client(Side::Producer)?,
+                None => self.unnamed.clone(),
+            };
             self.tenant = tenant;
         }
         Ok(())
     }
 
-    /// Before the first task of a queue, spreads it or keeps it in its home, as the policy that follows will demand.
-    async fn place_queue(&mut self, task: &Task) -> Result<(), CommandError> {
-        let Some((queue, spread)) = self.spread.remove_entry(&(self.tenant.clone(), task.queue.clone())) else {
+    /// Before the first task of a queue, sets the early part of the policy that follows.
+    async fn prepare_queue(&mut self, task: &Task) -> Result<(), CommandError> {
+        let Some((queue, policy)) = self.early_policies.remove_entry(&(self.tenant.clone(), task.queue.clone())) else {
             return Ok(());
         };
-        let body = json!({"spread": spread}).to_string();
+        let body = json!(policy).to_string();
         match self.client.send(AnyRequest::put(&policy_path(&task.queue)).body(body).header("if-match", "0")).await {
             Ok(_) => self.provisional.extend([queue]),
             // The queue has a policy, or this version spreads no queue. The exported policy reports any other reason.

@@ -1,12 +1,13 @@
-//! Exports the tasks of one queue. Live ones come in an order in which their creation restores the order of claims.
+//! Exports the tasks of one queue, in an order in which their creation restores the order of claims.
 //!
-//! 1. Leased tasks, then delayed ones, then ready ones. Without claims, a task changes its state only in this
-//!    direction, so none is missed.
-//! 2. Ready tasks in the order of claims. That order ignores that an ordering key outranks priorities, so of each key
-//!    it contributes only the oldest task. The others follow in the order of their creation.
-//! 3. A task that waits for its next attempt holds up its ordering key, and a new delayed task does not. The later
-//!    tasks of its key therefore get the same due time. Tasks with equal due times become ready in the order of their
-//!    creation.
+//! 1. Dead letters, so that a redrive puts them before the live tasks of their ordering keys.
+//! 2. Leased tasks.
+//! 3. The *head* of each ordering key, which is its oldest task that is ready or waits for its next attempt, and the
+//!    ready tasks without such a key. Ready ones come in the order of claims.
+//! 4. All other delayed and ready tasks, oldest first. A task that becomes ready meanwhile is still in this list.
+//!
+//! A retry holds up its ordering key, and a new delayed task does not. Format 2 has the attempts of such a retry. In
+//! format 1, the later tasks of its key get its due time instead.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,15 +22,15 @@ use crate::output;
 use crate::output::progress::Progress;
 use crate::tasks::call::CommandError;
 use crate::tasks::moving::disk_set::DiskSet;
-use crate::tasks::moving::file::{Line, Writer};
-use crate::tasks::moving::source_task::{IMPORT_KEY_PREFIX, creation, dead_letter, obstacles, own_key};
+use crate::tasks::moving::file::{FORMAT_ALL, Line, Writer};
+use crate::tasks::moving::source_task::{IMPORT_KEY_PREFIX, creation, dead_letter, obstacles, own_key, with_attempts};
 use crate::tasks::pages::Pages;
 use crate::tasks::received::ReceivedTask;
 
 /// The export of one queue.
 pub(super) struct QueueExport<'a> {
     client: &'a Client,
-    pub(super) file: &'a mut Writer,
+    file: &'a mut Writer,
     queue: &'a str,
     /// Whether tasks with properties that cannot move are exported without them.
     force: bool,
@@ -40,7 +41,7 @@ pub(super) struct QueueExport<'a> {
     idempotency_keys: DiskSet<'a>,
     /// The number of dead letters that had an idempotency key.
     dropped_keys: u64,
-    /// The ordering keys that a retry holds up, with its due time.
+    /// The ordering keys that a retry holds up, with its due time. Only in format 1.
     held_until: BTreeMap<String, Time>,
 }
 
@@ -67,64 +68,81 @@ impl<'a> QueueExport<'a> {
         })
     }
 
-    /// Writes the live tasks.
-    pub(super) async fn write_live(&mut self) -> Result<(), CommandError> {
-        self.write_all("LEASED", "created", |_| true).await?;
-        let is_retry_with_key =
-            |source: &ReceivedTask| source.options().ordering_key.is_some() && source.task().attempts > 0;
-        self.write_all("DELAYED", "created", is_retry_with_key).await?;
-        self.write_all("DELAYED", "created", |_| true).await?;
-        let oldest = self.oldest_of_keys().await?;
-        let is_next = |source: &ReceivedTask| {
-            source.options().ordering_key.is_none_or(|key| oldest.get(key) == Some(&source.task().id))
-        };
-        self.write_all("READY", "queue", is_next).await?;
-        if !oldest.is_empty() {
-            self.write_all("READY", "created", |_| true).await?;
+    /// Writes the tasks that `before` counts. The file decides whether that includes dead letters.
+    pub(super) async fn write_tasks(mut self, before: &Queue) -> Result<(), CommandError> {
+        let has_dead = self.file.format == FORMAT_ALL;
+        if has_dead && before.dlq > 0 {
+            self.write_all(&["DEAD"], "created", |_| true).await?;
         }
-        if live_tasks(&read_queue(self.client, self.queue).await?) > self.seen.count() {
-            return Err(has_changed(self.queue));
+        if live_tasks(before) > 0 {
+            self.write_live().await?;
         }
-        Ok(())
-    }
-
-    /// Writes the dead letters, except those that were still live for [`QueueExport::write_live`].
-    pub(super) async fn write_dead(&mut self) -> Result<(), CommandError> {
-        self.write_all("DEAD", "created", |_| true).await?;
+        // A lease can have expired meanwhile.
+        if has_dead && before.in_progress > 0 {
+            self.write_all(&["DEAD"], "created", |_| true).await?;
+        }
+        let queue = self.queue;
         if let count @ 1.. = self.dropped_keys {
-            let queue = self.queue;
             output::note(&format!(
                 "warning: the dead letters of {queue} move without their idempotency keys ({count})"
+            ));
+        }
+        if let count @ 1.. = self.held_until.len() {
+            output::note(&format!(
+                "warning: after the move, new tasks of {queue} can overtake the retries of their ordering keys \
+                 ({count}); an export with --dead-letters prevents that"
             ));
         }
         Ok(())
     }
 
-    fn pages(&self, state: &str, order: &str, include: &str) -> Pages {
-        let query = [("command", self.queue), ("state", state), ("order", order), ("include", include)];
-        Pages::new("/v1/codeq/tasks", "tasks", query.map(|(name, value)| (name, value.to_owned())).into())
+    async fn write_live(&mut self) -> Result<(), CommandError> {
+        let dead = self.seen.count();
+        self.write_all(&["LEASED"], "created", |_| true).await?;
+        let heads = self.heads().await?;
+        let is_head =
+            |source: &ReceivedTask| source.options().ordering_key.map(|key| heads.get(key) == Some(&source.task().id));
+        if !heads.is_empty() {
+            self.write_all(&["DELAYED"], "created", |source| is_head(source) == Some(true)).await?;
+        }
+        self.write_all(&["READY"], "queue", |source| is_head(source) != Some(false)).await?;
+        let (client, queue) = (self.client, self.queue);
+        let is_complete =
+            async |seen: u64| Ok::<_, CommandError>(live_tasks(&read_queue(client, queue).await?) + dead <= seen);
+        if !heads.is_empty() || !is_complete(self.seen.count()).await? {
+            self.write_all(&["DELAYED", "READY"], "created", |_| true).await?;
+        }
+        if is_complete(self.seen.count()).await? { Ok(()) } else { Err(has_changed(queue)) }
     }
 
-    /// Returns the id of the oldest ready task of each ordering key.
-    async fn oldest_of_keys(&self) -> Result<BTreeMap<String, Id>, CommandError> {
-        let mut oldest = BTreeMap::new();
-        let mut pages = self.pages("READY", "created", "");
+    fn pages(&self, states: &[&str], order: &str, include: &str) -> Pages {
+        let query = [("command", self.queue), ("order", order), ("include", include)];
+        let query = query.into_iter().chain(states.iter().map(|state| ("state", *state)));
+        Pages::new("/v1/codeq/tasks", "tasks", query.map(|(name, value)| (name, value.to_owned())).collect())
+    }
+
+    /// Returns the id of the head of each ordering key.
+    async fn heads(&self) -> Result<BTreeMap<String, Id>, CommandError> {
+        let mut heads = BTreeMap::new();
+        let mut pages = self.pages(&["DELAYED", "READY"], "created", "");
         while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
-            for (key, source) in tasks.iter().filter_map(|source| Some((source.options().ordering_key?, source))) {
-                oldest.entry(key.into()).or_insert_with(|| source.task().id);
+            for source in tasks.iter().filter(|source| source.task().state == "READY" || is_retry(source)) {
+                if let Some(key) = source.options().ordering_key {
+                    heads.entry(key.into()).or_insert_with(|| source.task().id);
+                }
             }
         }
-        Ok(oldest)
+        Ok(heads)
     }
 
     /// Writes the wanted tasks of a list, except those that an earlier list had.
     async fn write_all(
         &mut self,
-        state: &str,
+        states: &[&str],
         order: &str,
         is_wanted: impl Fn(&ReceivedTask) -> bool,
     ) -> Result<(), CommandError> {
-        let mut pages = self.pages(state, order, "payload");
+        let mut pages = self.pages(states, order, "payload");
         while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
             for source in tasks.iter().filter(|source| is_wanted(source)) {
                 if self.seen.insert(source.task().id.as_str())? {
@@ -162,19 +180,26 @@ impl<'a> QueueExport<'a> {
             key = None;
             output::note(&format!("warning: {name} moves without its idempotency key, which another task has too"));
         }
-        let run_at = self.due_time(source);
-        self.file.write(&Line::Task(creation(source, key, run_at)?))
+        let task = match source.options().ordering_key {
+            Some(name) if self.file.format != FORMAT_ALL => creation(source, key, self.due_time(source, name))?,
+            Some(_) if is_retry(source) => with_attempts(creation(source, key, source.task().run_at)?, source),
+            _ => creation(source, key, source.task().run_at)?,
+        };
+        self.file.write(&Line::Task(task))
     }
 
-    /// Returns when the task becomes ready.
-    fn due_time(&mut self, source: &ReceivedTask) -> Option<Time> {
+    /// Returns when a task with an ordering key becomes ready in format 1.
+    fn due_time(&mut self, source: &ReceivedTask, key: &str) -> Option<Time> {
         let own = source.task().run_at;
-        let Some(key) = source.options().ordering_key else { return own };
-        if let Some(time) = own.filter(|_| source.task().attempts > 0) {
+        if let Some(time) = own.filter(|_| is_retry(source)) {
             self.held_until.entry(key.into()).or_insert(time);
         }
         own.max(self.held_until.get(key).copied())
     }
+}
+
+fn is_retry(source: &ReceivedTask) -> bool {
+    source.task().state == "DELAYED" && source.task().attempts > 0
 }
 
 async fn read_queue(client: &Client, queue: &str) -> Result<Queue, CommandError> {

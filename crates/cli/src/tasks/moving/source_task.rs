@@ -11,7 +11,7 @@ use crate::tasks::received::{Members, ReceivedTask};
 const OPTIONS: [&str; 8] =
     ["priority", "webhook", "retry", "expiresAt", "attemptTimeoutSeconds", "labels", "orderingKey", "fairnessKey"];
 
-/// The fields of a dead letter that say how it has ended.
+/// The fields of a task that say how its last attempt has failed.
 const FAILURE: [&str; 4] = ["attempts", "error", "errorType", "errorStack"];
 
 /// The start of the keys of producer sessions. Servers before 0.4 show them, and they are no names of tasks.
@@ -74,7 +74,14 @@ pub(super) fn creation(source: &ReceivedTask, key: Option<String>, run_at: Optio
 /// Returns the creation of a dead letter. Its own idempotency key may have expired long ago, so binding it again would
 /// make the next task with that key a repeat.
 pub(super) fn dead_letter(source: &ReceivedTask) -> anyhow::Result<Task> {
-    let mut task = Task { failure: copy(&source.members, &FAILURE), ..creation(source, None, None)? };
+    creation(source, None, None).map(|task| with_attempts(task, source))
+}
+
+/// Adds the attempts so far to the creation of a task.
+pub(super) fn with_attempts(mut task: Task, source: &ReceivedTask) -> Task {
     task.options.insert("maxAttempts".into(), source.task().max_attempts.into());
-    Ok(task)
+    let mut failure = copy(&source.members, &FAILURE);
+    // A live task has its error under another name.
+    failure.extend(copy(&source.members, &["lastError"]).into_values().map(|error| ("error".to_owned(), error)));
+    Task { failure, ..task }
 }
