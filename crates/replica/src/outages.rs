@@ -14,7 +14,7 @@ use crate::event::Now;
 use crate::time::{Agreement, BEHIND_LOG_MAX, SKEW_MAX};
 
 /// The schedule clock makes up for a shorter lag by its rate.
-const STEP_MIN: Millis = Millis(2 * SKEW_MAX.0);
+pub(crate) const STEP_MIN: Millis = Millis(2 * SKEW_MAX.0);
 
 /// A longer step of running clocks is probably a wrong date. Only an operator or an election follows it.
 const UNEXPLAINED_STEP_MAX: Millis = Millis(7 * 24 * 3_600_000);

@@ -8,10 +8,14 @@
 use base::{LeaseTime, Millis, Mono, ScheduleTime, Stamps, Term};
 
 use crate::event::Now;
+use crate::outages::STEP_MIN;
 use crate::time::SKEW_MAX;
 
 /// Interval at which the rate of the schedule clock is computed again.
 const ANCHOR: Millis = Millis(1_000);
+
+/// A fresh entry can seem this old: its leader makes up a short sleep gradually, and its wall clock differs from ours.
+const SEEMING_AGE_MAX: Millis = Millis(STEP_MIN.0 + SKEW_MAX.0);
 
 /// When and by whom the last applied stamps were made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +43,7 @@ impl Stamped {
             return self;
         }
         let age = (now.mono - (self.at + (next.lease - last.lease))).min(now.wall - next.schedule);
-        // A small age may be the drift between two clocks, which must not add up.
-        let is_old = self.term == Some(term) && age > SKEW_MAX;
+        let is_old = self.term == Some(term) && age > SEEMING_AGE_MAX;
         Stamped { at: if is_old { Mono(now.mono.0 - age.0) } else { now.mono }, term: Some(term) }
     }
 }
@@ -127,6 +130,7 @@ mod tests {
         assert_eq!(at(applied(5_000, 105_000), now(60_000, 160_000)), 5_000, "this member was paused");
         assert_eq!(at(applied(5_000, 160_000), now(60_000, 160_000)), 60_000, "the other members were stopped");
         assert_eq!(at(applied(59_900, 159_900), now(60_000, 900_000)), 60_000, "the wall time has jumped");
+        assert_eq!(at(applied(5_000, 105_000), now(6_900, 106_900)), 6_900, "the leader has slept for a moment");
     }
 
     #[test]
