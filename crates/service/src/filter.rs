@@ -113,6 +113,14 @@ impl FilterBuilder {
         Ok(())
     }
 
+    /// Adds the condition `hasTurn`, which only lists have.
+    ///
+    /// # Errors
+    /// The value is invalid.
+    pub fn add_turn(&mut self, name: &str, value: &str) -> ApiResult<()> {
+        once(&mut self.filter.has_turn, name, value.parse().map_err(|_| bad(name, value, "true or false"))?)
+    }
+
     /// Limits the filter to the queues of the caller. A condition on payloads would reveal them by its matches, so it
     /// applies only to the queues whose payloads the caller reads.
     pub(crate) fn visible_to(mut self, caller: Caller<'_>) -> ApiResult<FilterBuilder> {

@@ -322,6 +322,29 @@ fn ordering_keys_keep_their_retries_and_dead_letters_in_place() {
     }
 }
 
+/// Goal: a task that has the turn keeps it, also against an older one that has become due later.
+#[test]
+fn the_turn_of_an_ordering_key_moves_with_its_task() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("tasks.jsonl").display().to_string();
+    let (source, target) = (MemoryServer::start(&[]), MemoryServer::start(&[]));
+    for (queue, end) in [("ready", None), ("retried", Some("nack")), ("released", Some("abandon"))] {
+        let older = source.create(queue, "1", &["--ordering-key", "o", "--delay", "1h"]);
+        source.create(queue, "2", &["--ordering-key", "o"]);
+        end.into_iter().for_each(|end| drop(attempt(&source, queue, &[end, "--delay", "10m"])));
+        run(&source, &["task", "edit", &older, "--delay", "0s"]);
+    }
+
+    run(&source, &["export", &file, "--dead-letters"]);
+    run(&target, &["import", &file]);
+
+    for server in [source, target] {
+        assert_eq!(server.json(&["task", "claim", "ready"])["payload"], 2);
+        assert_eq!(server.run(&["task", "claim", "retried", "released"]).status, Some(10));
+        server.stop();
+    }
+}
+
 /// Goal: a policy refuses no schedule that the source has accepted, and its window applies to the imported keys.
 #[test]
 fn a_policy_binds_imported_keys_and_refuses_no_schedule() {

@@ -109,6 +109,7 @@ fn named(key: &str) -> Vec<Value> {
             query("state", list(choice(State::NAMES)), "Only tasks in these states. By default all except WAITING."),
             query("status", list(choice(Status::NAMES)), "The same in codeQ's terms."),
         ],
+        "turn" => vec![query("hasTurn", flag(), "Only tasks that hold up their ordering key, or only the others.")],
         "order" => {
             vec![query("order", choice(&["-created", "created", "-finished", "queue"]), "The order of the tasks.")]
         }

@@ -49,7 +49,7 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("listTasks", "List or search tasks")
         .of_all_tenants()
-        .query(&["filter", "states", "order", "include", "page", "read"])
+        .query(&["filter", "states", "turn", "order", "include", "page", "read"])
         .returns::<TaskPage<'_>>(200),
         Route::new(Method::GET, DEAD_LETTERS.path, Action::List, |ctx, call, _| {
             Box::pin(list(&ctx.service.lists, call, &DEAD_LETTERS))
@@ -76,6 +76,7 @@ async fn list(lists: &Lists, call: &Call, kind: &Kind) -> ApiResult<Reply> {
                 list.order = known.ok_or_else(|| bad(name, value, kind.order_names))?.0;
             }
             "state" => list.conditions.add(name, list.states.note(value))?,
+            "hasTurn" if !kind.is_of_dead => list.conditions.add_turn(name, value)?,
             "include" => list.include = read_include(value)?,
             _ => list.conditions.add(name, value)?,
         }

@@ -60,6 +60,8 @@ pub struct Filter {
     pub dead_letter_topic: Option<Arc<str>>,
     /// Names and values of labels. The task must have all of them.
     pub labels: BTreeSet<(Box<str>, Box<str>)>,
+    /// Whether the task holds up the later ones of its ordering key. Bulk operations do not have this condition.
+    pub has_turn: Option<bool>,
     /// The payload. A list reads it only for tasks that meet the other conditions.
     pub payload: PayloadFilter,
 }
@@ -97,6 +99,7 @@ impl Filter {
             fingerprint: None,
             dead_letter_topic: None,
             labels: BTreeSet::new(),
+            has_turn: None,
             payload: PayloadFilter::default(),
         }
     }
@@ -150,6 +153,7 @@ impl Filter {
             && self.idempotency_key.as_ref().is_none_or(|key| **key == *task.idempotency_key)
             && self.error_part.as_ref().is_none_or(|part| contains(task.error, part))
             && self.dead_letter_topic.as_ref().is_none_or(|label| task.label() == Some(&**label))
+            && self.has_turn.is_none_or(|has_turn| has_turn == task.has_turn)
             && self.labels.iter().all(|(name, value)| task.labelled(name) == Some(&**value))
             && self.fingerprint.is_none_or(|wanted| {
                 let details = TaskMetadata::error_details(task.options.as_deref());

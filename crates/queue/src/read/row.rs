@@ -35,10 +35,11 @@ pub(crate) struct ScannedTask<'a> {
     pub(crate) lease_until: Option<u64>,
     pub(crate) run_at: Option<u64>,
     pub(crate) cancel_requested: bool,
+    pub(crate) has_turn: bool,
 }
 
 const OF_ALL: [&str; 7] = ["tenant", "command", "state", "priority", "attempts", "max_attempts", "created_at"];
-const OF_LIVE: [&str; 12] = [
+const OF_LIVE: [&str; 13] = [
     "updated_at",
     "error",
     "webhook",
@@ -51,6 +52,7 @@ const OF_LIVE: [&str; 12] = [
     "instance",
     "lease_until",
     "cancel_requested",
+    "has_turn",
 ];
 const OF_ENDED: [&str; 6] = ["finished_at", "error", "webhook", "idempotency_key", "options", "ended_at"];
 
@@ -92,6 +94,7 @@ impl<'a> ScannedTask<'a> {
             lease_until: None,
             run_at: None,
             cancel_requested: false,
+            has_turn: false,
         };
         match table {
             LIVE => {
@@ -107,6 +110,7 @@ impl<'a> ScannedTask<'a> {
                 task_row.instance = r.text()?;
                 task_row.lease_until = r.maybe_number()?;
                 task_row.cancel_requested = r.number()? != 0;
+                task_row.has_turn = r.maybe_number()?.is_some();
             }
             COMPLETED | FAILED | DEAD => {
                 task_row.finished_at = Some(task_row.updated_at);

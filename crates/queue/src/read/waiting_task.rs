@@ -116,6 +116,7 @@ impl Surroundings<'_> {
             lease_until: None,
             run_at: if let ReadyAt::At(time) = create.schedule { Some(time.0) } else { None },
             cancel_requested: false,
+            has_turn: false,
         }
     }
 }

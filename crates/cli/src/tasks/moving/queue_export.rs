@@ -2,14 +2,14 @@
 //!
 //! 1. Dead letters, so that a redrive puts them before the live tasks of their ordering keys.
 //! 2. Leased tasks.
-//! 3. The *head* of each ordering key, which is its oldest task that is ready or waits for its next attempt, and the
-//!    ready tasks without such a key. Ready ones come in the order of claims.
+//! 3. The *head* of each ordering key, which is the task that has its turn, and the ready tasks without such a key.
+//!    Ready ones come in the order of claims.
 //! 4. All other delayed and ready tasks, oldest first. A task that becomes ready meanwhile is still in this list.
 //!
 //! A retry holds up its ordering key, and a new delayed task does not. Format 2 has the attempts of such a retry. In
 //! format 1, the later tasks of its key get its due time instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::anyhow;
@@ -27,6 +27,8 @@ use crate::tasks::moving::source_task::{IMPORT_KEY_PREFIX, creation, dead_letter
 use crate::tasks::pages::Pages;
 use crate::tasks::received::ReceivedTask;
 
+const WAITING: [&str; 2] = ["DELAYED", "READY"];
+
 /// The export of one queue.
 pub(super) struct QueueExport<'a> {
     client: &'a Client,
@@ -41,6 +43,8 @@ pub(super) struct QueueExport<'a> {
     idempotency_keys: DiskSet<'a>,
     /// The number of dead letters that had an idempotency key.
     dropped_keys: u64,
+    /// The ids of the delayed tasks that hold up their ordering keys.
+    retries: BTreeSet<String>,
     /// The ordering keys that a retry holds up, with its due time. Only in format 1.
     held_until: BTreeMap<String, Time>,
 }
@@ -64,6 +68,7 @@ impl<'a> QueueExport<'a> {
             progress: Progress::new(),
             idempotency_keys: DiskSet::new(directory)?,
             dropped_keys: 0,
+            retries: BTreeSet::new(),
             held_until: BTreeMap::new(),
         })
     }
@@ -102,37 +107,52 @@ impl<'a> QueueExport<'a> {
         let heads = self.heads().await?;
         let is_head =
             |source: &ReceivedTask| source.options().ordering_key.map(|key| heads.get(key) == Some(&source.task().id));
-        if !heads.is_empty() {
+        if !self.retries.is_empty() {
             self.write_all(&["DELAYED"], "created", |source| is_head(source) == Some(true)).await?;
         }
         self.write_all(&["READY"], "queue", |source| is_head(source) != Some(false)).await?;
         let (client, queue) = (self.client, self.queue);
         let is_complete =
             async |seen: u64| Ok::<_, CommandError>(live_tasks(&read_queue(client, queue).await?) + dead <= seen);
-        if !heads.is_empty() || !is_complete(self.seen.count()).await? {
-            self.write_all(&["DELAYED", "READY"], "created", |_| true).await?;
+        if !is_complete(self.seen.count()).await? {
+            self.write_all(&WAITING, "created", |_| true).await?;
         }
         if is_complete(self.seen.count()).await? { Ok(()) } else { Err(has_changed(queue)) }
     }
 
-    fn pages(&self, states: &[&str], order: &str, include: &str) -> Pages {
-        let query = [("command", self.queue), ("order", order), ("include", include)];
+    fn pages(&self, states: &[&str], order: &str, other: (&'static str, &str)) -> Pages {
+        let query = [("command", self.queue), ("order", order), other];
         let query = query.into_iter().chain(states.iter().map(|state| ("state", *state)));
         Pages::new("/v1/codeq/tasks", "tasks", query.map(|(name, value)| (name, value.to_owned())).collect())
     }
 
-    /// Returns the id of the head of each ordering key.
-    async fn heads(&self) -> Result<BTreeMap<String, Id>, CommandError> {
+    /// Returns the id of the head of each ordering key, and notes the delayed tasks that hold up their keys.
+    async fn heads(&mut self) -> Result<BTreeMap<String, Id>, CommandError> {
         let mut heads = BTreeMap::new();
-        let mut pages = self.pages(&["DELAYED", "READY"], "created", "");
-        while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
-            for source in tasks.iter().filter(|source| source.task().state == "READY" || is_retry(source)) {
-                if let Some(key) = source.options().ordering_key {
-                    heads.entry(key.into()).or_insert_with(|| source.task().id);
+        let (mut pages, mut is_exact) = (self.pages(&WAITING, "created", ("hasTurn", "true")), true);
+        loop {
+            let tasks = match pages.next::<ReceivedTask>(self.client).await {
+                // Servers before version 0.6 do not tell. The turn nearly always is with the oldest candidate.
+                Err(CommandError::Request(error)) if is_exact && error.code() == "invalid_filter" => {
+                    (pages, is_exact) = (self.pages(&WAITING, "created", ("include", "")), false);
+                    continue;
+                }
+                page => page?,
+            };
+            let Some(tasks) = tasks else { return Ok(heads) };
+            for (key, source) in tasks.iter().filter_map(|source| Some((source.options().ordering_key?, source))) {
+                let task = source.task();
+                let is_delayed = task.state == "DELAYED";
+                if is_exact || !is_delayed || task.attempts > 0 {
+                    self.retries.extend(is_delayed.then(|| task.id.as_str().to_owned()));
+                    heads.entry(key.into()).or_insert(task.id);
                 }
             }
         }
-        Ok(heads)
+    }
+
+    fn is_retry(&self, source: &ReceivedTask) -> bool {
+        self.retries.contains(source.task().id.as_str())
     }
 
     /// Writes the wanted tasks of a list, except those that an earlier list had.
@@ -142,7 +162,7 @@ impl<'a> QueueExport<'a> {
         order: &str,
         is_wanted: impl Fn(&ReceivedTask) -> bool,
     ) -> Result<(), CommandError> {
-        let mut pages = self.pages(states, order, "payload");
+        let mut pages = self.pages(states, order, ("include", "payload"));
         while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
             for source in tasks.iter().filter(|source| is_wanted(source)) {
                 if self.seen.insert(source.task().id.as_str())? {
@@ -182,7 +202,7 @@ impl<'a> QueueExport<'a> {
         }
         let task = match source.options().ordering_key {
             Some(name) if self.file.format != FORMAT_ALL => creation(source, key, self.due_time(source, name))?,
-            Some(_) if is_retry(source) => with_attempts(creation(source, key, source.task().run_at)?, source),
+            Some(_) if self.is_retry(source) => with_attempts(creation(source, key, source.task().run_at)?, source),
             _ => creation(source, key, source.task().run_at)?,
         };
         self.file.write(&Line::Task(task))
@@ -191,15 +211,11 @@ impl<'a> QueueExport<'a> {
     /// Returns when a task with an ordering key becomes ready in format 1.
     fn due_time(&mut self, source: &ReceivedTask, key: &str) -> Option<Time> {
         let own = source.task().run_at;
-        if let Some(time) = own.filter(|_| is_retry(source)) {
+        if let Some(time) = own.filter(|_| self.is_retry(source)) {
             self.held_until.entry(key.into()).or_insert(time);
         }
         own.max(self.held_until.get(key).copied())
     }
-}
-
-fn is_retry(source: &ReceivedTask) -> bool {
-    source.task().state == "DELAYED" && source.task().attempts > 0
 }
 
 async fn read_queue(client: &Client, queue: &str) -> Result<Queue, CommandError> {

@@ -12,7 +12,7 @@ const OPTIONS: [&str; 8] =
     ["priority", "webhook", "retry", "expiresAt", "attemptTimeoutSeconds", "labels", "orderingKey", "fairnessKey"];
 
 /// The fields of a task that say how its last attempt has failed.
-const FAILURE: [&str; 4] = ["attempts", "error", "errorType", "errorStack"];
+const FAILURE: [&str; 3] = ["error", "errorType", "errorStack"];
 
 /// The start of the keys of producer sessions. Servers before 0.4 show them, and they are no names of tasks.
 const SESSION_KEY_PREFIX: &str = "codeq-session:";
@@ -81,6 +81,7 @@ pub(super) fn dead_letter(source: &ReceivedTask) -> anyhow::Result<Task> {
 pub(super) fn with_attempts(mut task: Task, source: &ReceivedTask) -> Task {
     task.options.insert("maxAttempts".into(), source.task().max_attempts.into());
     let mut failure = copy(&source.members, &FAILURE);
+    failure.insert("attempts".into(), source.task().attempts.into());
     // A live task has its error under another name.
     failure.extend(copy(&source.members, &["lastError"]).into_values().map(|error| ("error".to_owned(), error)));
     Task { failure, ..task }
