@@ -12,7 +12,7 @@ use crate::bench::load::{median, thousands};
 use crate::bench::probe::{Waits, beside};
 use crate::bench::setup::{Bench, WAITING_PAYLOAD_BYTES, note};
 
-/// With [`AMPLE_BYTES`], this many tasks stay in memory until a restart, and are on disk after it.
+/// With [`AMPLE_BYTES`], this many tasks stay in memory.
 const TASKS: u64 = 200_000;
 /// The same for tasks with a key.
 const KEYED_TASKS: u64 = 140_000;
@@ -51,13 +51,16 @@ pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
         let mut nodes = Nodes::new(&bench.codeq, "bench-drain", count, AMPLE_BYTES)?;
         // Otherwise only the restarted nodes would check all their rows during the drain.
         nodes.options.push("--storage-scrub-interval=0");
+        // A restart alone does not leave all tasks on disk: it reads those with keys, and those of an unsaved log.
+        nodes.options.extend((source == Source::Disk).then_some("--memory-budget=256MiB"));
         nodes.start()?;
         let queue = Queue::new(nodes.addrs(), "long", Shape::plain(WAITING_PAYLOAD_BYTES, 1_000).with(keys));
         queue.fill(tasks, None)?;
         nodes.save()?;
         if source == Source::Disk {
             nodes.restart()?;
-            wait_until_paged(&nodes.addrs(), tasks / 4 * 3)?;
+            // Each ordering key keeps its first tasks in memory.
+            wait_until_paged(&nodes.addrs(), if keys == Keys::Ordering { tasks / 2 } else { tasks / 4 * 3 })?;
         } else {
             ensure!(paged_tasks(nodes.addrs()[0])? == 0, "{tasks} tasks do not stay in memory; lower --tasks");
         }
@@ -84,7 +87,8 @@ pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
     Ok(format!(
         "### Draining from disk\n\n\
          Workers claim and complete the saved tasks of {count} node(s), 100 at a time. The operating system has the \
-         file in its cache.\nEach figure is the median of the rounds.\n\n\
+         file in its cache.\nEach figure is the median of the rounds. For the drain from disk, the memory budget is 256 \
+         MiB.\n\n\
          | tasks | number | from memory, tasks/s | from disk, tasks/s | ratio |\n|---|--:|--:|--:|--:|\n{rows}"
     ))
 }
