@@ -87,8 +87,8 @@ pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
     Ok(format!(
         "### Draining from disk\n\n\
          Workers claim and complete the saved tasks of {count} node(s), 100 at a time. The operating system has the \
-         file in its cache.\nEach figure is the median of the rounds. For the drain from disk, the memory budget is 256 \
-         MiB.\n\n\
+         file in its cache.\nEach figure is the median of the rounds. For the drain from disk, the memory budget \
+         is 256 MiB.\n\n\
          | tasks | number | from memory, tasks/s | from disk, tasks/s | ratio |\n|---|--:|--:|--:|--:|\n{rows}"
     ))
 }
