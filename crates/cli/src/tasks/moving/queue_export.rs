@@ -111,13 +111,12 @@ impl<'a> QueueExport<'a> {
             self.write_all(&["DELAYED"], "created", |source| is_head(source) == Some(true)).await?;
         }
         self.write_all(&["READY"], "queue", |source| is_head(source) != Some(false)).await?;
-        let (client, queue) = (self.client, self.queue);
-        let is_complete =
-            async |seen: u64| Ok::<_, CommandError>(live_tasks(&read_queue(client, queue).await?) + dead <= seen);
-        if !is_complete(self.seen.count()).await? {
-            self.write_all(&WAITING, "created", |_| true).await?;
+        // Counts cannot show that no task is left, because a written one may have ended meanwhile.
+        self.write_all(&WAITING, "created", |_| true).await?;
+        if live_tasks(&read_queue(self.client, self.queue).await?) > self.seen.count() - dead {
+            return Err(has_changed(self.queue));
         }
-        if is_complete(self.seen.count()).await? { Ok(()) } else { Err(has_changed(queue)) }
+        Ok(())
     }
 
     fn pages(&self, states: &[&str], order: &str, other: (&'static str, &str)) -> Pages {
