@@ -83,6 +83,16 @@ impl Inputs {
         Reading { values, inferred_dialect, notices, problems }
     }
 
+    /// Returns the memory budget that the flags and the environment give, or else its default. It opens no file of the
+    /// user, which can be a pipe that only one reader gets.
+    pub fn budget_without_files(&self) -> Option<u64> {
+        let budget = setting(memory::BUDGET).expect("it is in the table");
+        let mut own = self.clone();
+        own.flags.retain(|(flag, _)| by_flag(flag).is_some_and(|setting| setting.name == budget.name));
+        own.environment.retain(|(name, _)| *name == budget.variable());
+        Some(own.read().values.number(budget.name)).filter(|bytes| *bytes > 0)
+    }
+
     /// The value of a variable, if it is not empty.
     fn variable(&self, name: &str) -> Option<String> {
         let (_, value) = self.environment.iter().find(|(known, _)| known == name)?;

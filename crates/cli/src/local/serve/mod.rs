@@ -23,7 +23,7 @@ use crate::local::flags::SettingFlags;
 use crate::local::logs::Log;
 use crate::local::serve::banner::{started, welcome};
 use crate::local::serve::exit::{FAILED, NOT_ADMITTED, RETIRED, status};
-use crate::local::serve::memory::{release_memory_regularly, respect_data_limit};
+use crate::local::serve::memory::{release_memory_regularly, tune_allocator};
 use crate::signals::{Signals, StopReason};
 
 /// Log filters of users name this target, so it does not follow the path of the module.
@@ -31,8 +31,8 @@ const LOG_TARGET: &str = "codeq::serve";
 
 /// Runs a server with the settings from all sources.
 pub(crate) fn serve(flags: SettingFlags) -> ExitCode {
-    respect_data_limit();
     let inputs = flags.with_environment();
+    tune_allocator(&inputs);
     match inputs.read().configuration() {
         Ok(configuration) => {
             let log = Log::start(&configuration.log);
