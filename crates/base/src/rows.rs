@@ -55,6 +55,19 @@ pub struct Index {
     pub present: Option<&'static str>,
 }
 
+/// Follows the last column of a group whose values are [random](Index::is_random).
+const AT_RANDOM: &str = " at random";
+
+impl Index {
+    /// Returns whether new rows have random values in the last column of the group, which is then written as
+    /// `COLUMN at random`. The storage can arrange such an index for cheaper writes.
+    ///
+    /// A table has at most one. It has no order, and is read only by whole groups of text or bytes.
+    pub fn is_random(&self) -> bool {
+        self.group.last().is_some_and(|term| term.ends_with(AT_RANDOM))
+    }
+}
+
 /// The characters that follow a marker in a column of text, or null without that marker.
 ///
 /// It can stand for a column in [`Index::group`] and [`Index::present`], written as `COLUMN: LENGTH after MARKER`. So
@@ -106,7 +119,7 @@ impl<'a> IndexTerm<'a> {
         match (Excerpt::parse(term), term.split_once(": number after ")) {
             (Some(excerpt), _) => IndexTerm::Excerpt(excerpt),
             (None, Some((column, marker))) => IndexTerm::Number(Excerpt { column, marker, length: DIGITS_MAX }),
-            (None, None) => IndexTerm::Column(term),
+            (None, None) => IndexTerm::Column(term.strip_suffix(AT_RANDOM).unwrap_or(term)),
         }
     }
 
@@ -204,6 +217,9 @@ pub struct View {
     pub over: &'static [TableId],
     /// An SQL `SELECT` in which `{table}` is a placeholder for the table. The view is the union of the results for all
     /// tables in `over`.
+    ///
+    /// Each connection keeps a parsed copy for each table. So a long statement should instead read from
+    /// `{tables: COLUMNS}`, which stands for the union of these columns of all tables.
     pub select: &'static str,
 }
 

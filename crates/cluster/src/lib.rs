@@ -94,7 +94,7 @@ pub use start::disk_defaults::DiskDefaults;
 pub use start::node::Node;
 pub use status::{Cluster, NodeStatus, Stage};
 pub use storage::StorageError;
-pub use storage::checkpoint::{PAGE_CACHE_BYTES_MAX, RowReader, StoredRow, limit_page_caches};
+pub use storage::checkpoint::{PAGE_CACHE_BYTES_MAX, RowReader, StoredRow, limit_filters, limit_page_caches};
 pub use storage::identity::{Identity, recorded as recorded_identity};
 pub use storage::socket::{self, LocalSocket};
 pub use tls::{Fingerprint, PeerPem, PeerTls};

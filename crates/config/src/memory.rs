@@ -5,7 +5,7 @@ use crate::notice::Notice;
 use crate::table::setting;
 use crate::values::Values;
 
-const BUDGET: &str = "memory.budget";
+pub(crate) const BUDGET: &str = "memory.budget";
 
 /// The smallest budget that can be set.
 const BUDGET_MIN: u64 = 64 * MIB;
@@ -64,6 +64,11 @@ pub(crate) fn fit_defaults(values: &mut Values, limit: Option<u64>) {
 /// Returns the share of `budget` for the page caches of one shard's checkpoint.
 pub fn page_cache_bytes(budget: u64, shards: u64) -> u64 {
     (budget / 8 / shards).min(cluster::PAGE_CACHE_BYTES_MAX)
+}
+
+/// Returns the share of `budget` for the filters of one shard's idempotency keys on disk.
+pub fn filter_bytes(budget: u64, shards: u64) -> u64 {
+    budget / 8 / shards
 }
 
 /// Returns the share of `budget` for the waiting tasks of one shard's batches.

@@ -79,6 +79,7 @@ impl Server {
         fit_connections(&mut settings, system::descriptor_limit());
         if let Some(budget) = settings.limits.memory_budget {
             cluster::limit_page_caches(config::page_cache_bytes(budget, settings.node.shards.into()));
+            cluster::limit_filters(config::filter_bytes(budget, settings.node.shards.into()));
         }
         let settings = Arc::new(settings);
 

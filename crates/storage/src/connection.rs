@@ -1,4 +1,4 @@
-//! Opens SQLite files for writing.
+//! Opens and configures connections to SQLite files.
 
 use std::path::Path;
 
@@ -13,9 +13,15 @@ pub(crate) fn open_for_writing(path: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open(path)?;
     // The triggers of a checkpoint mark the writes of other programs.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
+    keep_plans(&connection)?;
     connection.pragma_update(None, "fullfsync", true)?;
     connection.pragma_update(None, "checkpoint_fullfsync", true)?;
     Ok(connection)
+}
+
+/// Keeps SQLite from compiling a statement again for each value of a parameter, as it does for an index of expressions.
+pub(crate) fn keep_plans(connection: &Connection) -> rusqlite::Result<()> {
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true).map(drop)
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ const BY_QUEUE: RowIndex =
     RowIndex { name: "queue", group: &["tenant", "command", "state", "priority"], order: None, present: None };
 const BY_KEY: RowIndex = RowIndex {
     name: "key",
-    group: &["tenant", "command", "idempotency_key"],
+    group: &["tenant", "command", "idempotency_key at random"],
     order: None,
     present: Some("idempotency_key"),
 };
@@ -151,7 +151,7 @@ pub(crate) const TABLES: &[Table] = &[
         sliced: false,
         columns: columns! { scope BLOB, body BLOB, since INTEGER, window INTEGER NULL },
         indexes: &[
-            RowIndex { name: "scope", group: &["scope"], order: None, present: None },
+            RowIndex { name: "scope", group: &["scope at random"], order: None, present: None },
             RowIndex { name: "window", group: &["window or -1"], order: Some("since"), present: None },
         ],
     },
@@ -317,8 +317,8 @@ pub(crate) const TABLES: &[Table] = &[
 macro_rules! id_column {
     () => {
         "(SELECT printf('%08x-%04x-8%03x-', (incarnation >> 16) & 4294967295, incarnation & 65535, \
-         (SELECT shard FROM shard)) FROM epochs WHERE epochs.key <= {table}.key ORDER BY epochs.key DESC LIMIT 1) || \
-         printf('%04x-%012x', (({table}.key >> 48) & 16383) | 32768, {table}.key & 281474976710655) AS id"
+         (SELECT shard FROM shard)) FROM epochs WHERE epochs.key <= task.key ORDER BY epochs.key DESC LIMIT 1) || \
+         printf('%04x-%012x', ((task.key >> 48) & 16383) | 32768, task.key & 281474976710655) AS id"
     };
 }
 
@@ -343,7 +343,8 @@ pub(crate) const SCHEMA: Schema = Schema {
                 status_column!(),
                 ", state, priority, attempts, max_attempts, created_at, error, \
                  json_extract(options, '$.error.type') AS error_type, \
-                 json_extract(options, '$.error.stack') AS error_stack FROM {table}"
+                 json_extract(options, '$.error.stack') AS error_stack FROM {tables: key, tenant, command, state, \
+                 priority, attempts, max_attempts, created_at, error, options} AS task"
             ),
         },
         View {

@@ -20,8 +20,8 @@ use crate::StorageError;
 pub use memory::MemoryCheckpoint;
 pub use snapshot::{Incoming, Outgoing, Pinned, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged};
 pub use sqlite::{
-    CheckpointFile, Counted, DroppedRow, PAGE_CACHE_BYTES_MAX, SqliteCheckpoint, drop_damaged_rows, limit_page_caches,
-    miscounted_tables, verify_file,
+    CheckpointFile, Counted, DroppedRow, PAGE_CACHE_BYTES_MAX, SqliteCheckpoint, drop_damaged_rows, limit_filters,
+    limit_page_caches, miscounted_tables, verify_file,
 };
 
 /// Maximum time to wait for a lock of another program.

@@ -43,6 +43,9 @@ const RESIDENT_TASKS_MAX: u64 = 70_000;
 /// The bound on the memory of the whole backlog, as a multiple of that of a tenth.
 const RATIO_MAX: f64 = 1.3;
 
+/// The manual says that the filter of an idempotency key takes 2.3 bytes.
+const FILTER_MIB_PER_KEY: f64 = 2.3 / (1 << 20) as f64;
+
 const FIGURES: [&str; 3] =
     ["peak memory of the fill, MiB", "memory after a start, MiB", "processor time of a start, s"];
 
@@ -102,15 +105,19 @@ fn run(codeq: &Path, options: &BacklogOptions) -> Result<()> {
     let tenth = grow(&mut nodes, &queue, options.tasks / 10, options)?;
     let whole = grow(&mut nodes, &queue, options.tasks, options)?;
     let mut grown = Vec::new();
+    let filters_mib = if options.keys == Keys::Idempotency { options.tasks as f64 * FILTER_MIB_PER_KEY } else { 0.0 };
     for ((name, tenth), whole) in FIGURES.into_iter().zip(tenth).zip(whole) {
         println!("{name}: {tenth:.2}, then {whole:.2}; ratio {:.2}", whole / tenth);
-        grown.extend((name.ends_with("MiB") && whole > tenth * RATIO_MAX).then_some(name));
+        grown.extend((name.ends_with("MiB") && whole - filters_mib > tenth * RATIO_MAX).then_some(name));
     }
     if options.fill_only {
         return Ok(());
     }
     let last_rate = creation_rate(&mut nodes, &queue, timed)?;
-    println!("creations per second: {first_rate:.0}, then {last_rate:.0}; ratio {:.2}", last_rate / first_rate);
+    let warm_rate = creation_rate(&mut nodes, &queue, timed)?;
+    for (rate, when) in [(last_rate, "directly after a start"), (warm_rate, "afterwards")] {
+        println!("creations per second: {first_rate:.0}, then {rate:.0} {when}; ratio {:.2}", rate / first_rate);
+    }
     println!("{}", queue.servers.ledger());
     match options.keys {
         Keys::None => nodes.watch("list, read, edit and cancel", &queue.servers, || middle::check(&queue))?.0,

@@ -15,6 +15,7 @@ impl SqliteCheckpoint {
     /// Builds the missing indexes. SQLite sorts entries that exceed its cache in unnamed files beside the checkpoint.
     pub(super) fn add_indexes(&self) -> rusqlite::Result<()> {
         let SqliteCheckpoint { connection, schema, tables, path, .. } = self;
+        drop_undivided(connection, schema, tables)?;
         if unindexed(connection, schema, tables)?.is_empty() {
             return Ok(());
         }
@@ -25,6 +26,21 @@ impl SqliteCheckpoint {
         let made = tables.iter().try_for_each(|(table, slice)| make_indexes(connection, schema, *table, *slice));
         made.and(connection.execute_batch("PRAGMA temp_store_directory = ''; PRAGMA temp_store = memory"))
     }
+}
+
+/// Drops the indexes that an earlier release has made without [runs](super::runs), if they need some now.
+fn drop_undivided(connection: &Connection, schema: &Schema, tables: &BTreeSet<(TableId, u32)>) -> rusqlite::Result<()> {
+    let mut statement =
+        connection.prepare("SELECT name FROM sqlite_master WHERE type = 'index' AND NOT instr(sql, ?)")?;
+    let found: BTreeSet<String> = statement.query_map([terms::RUN], |row| row.get(0))?.collect::<Result<_, _>>()?;
+    for &(table, slice) in tables {
+        let random = schema.tables[usize::from(table)].indexes.iter().filter(|index| index.is_random());
+        let names = random.map(|index| index_name(&name(schema, table, slice), index));
+        for index in names.filter(|index| found.contains(index)) {
+            connection.execute_batch(&format!("DROP INDEX {index}"))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns those of the tables that lack an index.

@@ -19,7 +19,9 @@ use crate::checkpoint::Meta;
 use crate::checkpoint::sqlite::in_place::{InPlace, value_at};
 use crate::checkpoint::sqlite::verify::verify;
 use crate::checkpoint::sqlite::views::selects;
-use crate::checkpoint::sqlite::{Rows, check_tables, checksum, error, name, open_read_only, read_meta, read_row};
+use crate::checkpoint::sqlite::{
+    Rows, check_tables, checksum, error, name, open_read_only, read_meta, read_row, without_run,
+};
 use crate::connection::open_for_writing;
 
 /// Maximum number of rows that [`CheckpointFile::counts`] returns.
@@ -103,7 +105,7 @@ impl CheckpointFile {
     }
 
     /// Writes all replicated rows as SQL statements, ordered by table and key. Two nodes with checkpoints at the same
-    /// index produce the same lines, whichever values they have left in place.
+    /// index produce the same lines, whatever their runs, and whichever values they have left in place.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -128,6 +130,8 @@ impl CheckpointFile {
                 }
                 let values = (0..columns).map(|column| row.get_ref(column));
                 let mut values: Vec<_> = values.collect::<Result<_, _>>().map_err(&failed)?;
+                let original = self.schema.tables[usize::from(id)].original_columns();
+                values[original + 1] = without_run(values[original + 1]);
                 // A damaged row is written as it is.
                 let whole = place.filter(|place| values[place + 1] == ValueRef::Null).and_then(|place| {
                     Some((place, read_row(&self.connection, &self.path, &self.schema, id, slice, key).ok()??))
@@ -139,7 +143,6 @@ impl CheckpointFile {
                         Some(Value::Int(number)) => ValueRef::Integer(number),
                         _ => ValueRef::Null,
                     };
-                    let original = self.schema.tables[usize::from(id)].original_columns();
                     values[original + 1] = ValueRef::Integer(checksum(key, whole).into());
                 }
                 text.clear();

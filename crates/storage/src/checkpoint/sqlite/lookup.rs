@@ -9,10 +9,9 @@ use base::rows::{IndexRange, Row, RowLookup, RowSource, RowVisitor, Schema, Tabl
 use rusqlite::Connection;
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::scan::bind;
-use crate::checkpoint::sqlite::{
-    Condition, Rows, edits, encode, error, fill_in, index_name, name, terms, wrong_checksum,
-};
+use crate::checkpoint::sqlite::runs::Filters;
+use crate::checkpoint::sqlite::scan::{Range, bind, seeks};
+use crate::checkpoint::sqlite::{Condition, Rows, edits, encode, error, fill_in, index_name, name, wrong_checksum};
 use crate::error::unreadable;
 
 impl Rows<'_> {
@@ -74,7 +73,12 @@ impl Rows<'_> {
     }
 
     /// See [`RowLookup::walk`]. Entries have no checksum, so group and order come from the verified row.
-    pub(super) fn walk(&self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
+    pub(super) fn walk(
+        &self,
+        range: &IndexRange<'_>,
+        filters: &mut Filters,
+        visit: &mut RowVisitor<'_>,
+    ) -> Result<(), StorageError> {
         let failed = error(self.path, "read");
         edits::verify(self.connection, self.path)?;
         let table = &self.schema.tables[usize::from(range.table)];
@@ -84,8 +88,11 @@ impl Rows<'_> {
         let group_terms: Vec<_> = index.group.iter().copied().map(|term| table.term(term)).collect();
         let is_one_group = range.group.len() == index.group.len();
         let (mut last, mut bytes) = (range.after, Vec::new());
-        for seek in terms::seeks(Some(index), range.group, range.after, false) {
-            let sql = format!("SELECT * FROM {} INDEXED BY {by} {}", table.name, seek.clauses);
+        let IndexRange { group, after, .. } = *range;
+        let entries = Range { table: table.name, index: Some(index), group, after, descending: false };
+        for seek in seeks(self.connection, entries, |runs| filters.select(range.table, runs, group)).map_err(&failed)? {
+            let seek = seek.map_err(&failed)?;
+            let sql = format!("SELECT * FROM {} {}", table.name, seek.clauses);
             let mut statement = self.connection.prepare_cached(&sql).map_err(&failed)?;
             bind(&mut statement, &seek.parameters).map_err(&failed)?;
             let mut rows = statement.raw_query();
@@ -163,6 +170,6 @@ impl<C: Borrow<Connection>> RowLookup for FileRows<C> {
     }
 
     fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), Unreadable> {
-        self.rows().walk(range, visit).map_err(|cause| unreadable(&cause))
+        self.rows().walk(range, &mut Filters::default(), visit).map_err(|cause| unreadable(&cause))
     }
 }

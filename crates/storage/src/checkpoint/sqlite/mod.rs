@@ -1,8 +1,9 @@
 //! Checkpoints in SQLite files.
 //!
 //! Each table has a column `key` (the primary key), the columns of its schema, and `checksum`: the CRC-32C of the key
-//! and the values in the format of [`base::rows`]. A sliced table is a family `name_1`, `name_2`, …, which the schema's
-//! views combine. The table `checkpoint` has one row with the index of the checkpoint.
+//! and the values in the format of [`base::rows`], with the number of the row's [run](runs). A sliced table is a family
+//! `name_1`, `name_2`, …, which the schema's views combine. The table `checkpoint` has one row with the index of the
+//! checkpoint.
 //!
 //! A new row can take a value from a stored one. If that row is damaged, the new row gets an empty text instead, and
 //! the complement of its checksum. The damage thus stays detectable, and checkpoints can still be written and restored.
@@ -35,6 +36,7 @@ mod pages;
 mod pin;
 mod reclaim;
 mod row_counts;
+mod runs;
 mod salvage;
 mod scan;
 mod scrub;
@@ -43,6 +45,7 @@ mod terms;
 mod verify;
 mod views;
 mod write;
+mod yielding;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,10 +67,10 @@ use rusqlite::{Connection, OpenFlags, Statement, TransactionBehavior, params};
 use crate::StorageError;
 use crate::checkpoint::snapshot::Content;
 use crate::checkpoint::{BUSY_MAX, Checkpoint, Meta, Reclaimed, RowReader, Snapshots, Staged, StoredRow};
-use crate::connection::open_for_writing;
+use crate::connection::{keep_plans, open_for_writing};
 use crate::space::space;
 
-pub use caches::{PAGE_CACHE_BYTES_MAX, limit_page_caches};
+pub use caches::{PAGE_CACHE_BYTES_MAX, limit_filters, limit_page_caches};
 use held_log::HeldLog;
 use in_place::{InPlace, value_at, with_value};
 use indexes::{index_name, make_indexes};
@@ -77,11 +80,13 @@ use names::{existing, name};
 use pin::Pins;
 use reclaim::Usage;
 use row_counts::{RowCounts, Via};
+use runs::{Filters, LastRuns};
 pub use salvage::{DroppedRow, drop_damaged_rows};
 pub(super) use snapshot::StagedFile;
 use snapshot::{SqliteSnapshots, Temporary};
 pub use verify::{miscounted_tables, verify_file};
 use views::make_views;
+use yielding::Yielding;
 
 /// The highest format that this program reads.
 const FORMAT_MAX: i64 = 5;
@@ -110,6 +115,7 @@ pub struct SqliteCheckpoint {
     /// The existing tables with their slices. The slice is 0 for a table that is not sliced.
     tables: BTreeSet<(TableId, u32)>,
     row_counts: RowCounts,
+    last_runs: LastRuns,
     in_transaction: bool,
     /// This transaction has added or dropped a slice.
     views_are_stale: bool,
@@ -124,6 +130,7 @@ pub struct SqliteCheckpoint {
     pins: Arc<Pins>,
     usage: Usage,
     held_log: Option<HeldLog>,
+    yielding: Yielding,
 }
 
 /// The state of SQLite's log.
@@ -211,7 +218,6 @@ impl SqliteCheckpoint {
         connection.pragma_update(None, "synchronous", "normal").map_err(&failed)?;
         caches::size_for_writer(&connection).map_err(&failed)?;
         connection.pragma_update(None, "wal_autocheckpoint", 0).map_err(&failed)?;
-        connection.set_prepared_statement_cache_capacity(256);
         let mut checkpoint = SqliteCheckpoint {
             path: path.into(),
             connection,
@@ -219,6 +225,7 @@ impl SqliteCheckpoint {
             schema,
             tables: BTreeSet::new(),
             row_counts: RowCounts::default(),
+            last_runs: LastRuns::default(),
             in_transaction: false,
             views_are_stale: false,
             owned: RefCell::default(),
@@ -228,6 +235,7 @@ impl SqliteCheckpoint {
             pins,
             usage: Usage::default(),
             held_log: None,
+            yielding: Yielding::default(),
         };
         checkpoint.make_tables().map_err(&failed)?;
         let found = check_tables(&checkpoint.connection, path, &schema)?;
@@ -236,6 +244,7 @@ impl SqliteCheckpoint {
         // An earlier build may have made other views and fewer indexes.
         make_views(&checkpoint.connection, &schema, &checkpoint.tables).map_err(&failed)?;
         checkpoint.add_indexes().map_err(&failed)?;
+        checkpoint.last_runs.find(&checkpoint.connection, &schema).map_err(&failed)?;
         edits::watch(&checkpoint.connection).map_err(&failed)?;
         // Earlier releases also write files of format 1, and would leave wrong counts.
         if format_of(&schema) > 1 {
@@ -391,6 +400,7 @@ impl SqliteCheckpoint {
         self.views_are_stale = true;
         let name = name(&self.schema, table, slice);
         self.connection.execute_batch(&format!("DROP TABLE {name}"))?;
+        self.last_runs.on_dropped(table, slice);
         self.row_counts.on_dropped(&self.connection, &name)
     }
 }
@@ -480,7 +490,6 @@ impl Checkpoint for SqliteCheckpoint {
 
     fn reader(&self) -> Result<Box<dyn RowReader>, StorageError> {
         let connection = open_read_only(&self.path)?;
-        connection.set_prepared_statement_cache_capacity(256);
         let mut reader = SqliteReader {
             path: self.path.clone(),
             connection,
@@ -488,6 +497,7 @@ impl Checkpoint for SqliteCheckpoint {
             version: -1,
             tables: BTreeSet::new(),
             verifies_scans: false,
+            filters: Filters::default(),
         };
         // SQLite opens its log at the first read. Reading now binds the connection to the log of this file, even if an
         // installation replaces the file later.
@@ -525,6 +535,7 @@ fn open_read_only(path: &Path) -> Result<Connection, StorageError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags).map_err(error(path, "open"))?;
     connection.busy_timeout(BUSY_MAX).map_err(error(path, "open"))?;
+    keep_plans(&connection).map_err(error(path, "open"))?;
     caches::size_for_reader(&connection);
     Ok(connection)
 }
@@ -658,6 +669,7 @@ struct SqliteReader {
     tables: BTreeSet<(TableId, u32)>,
     /// See [`RowReader::verify_scans`].
     verifies_scans: bool,
+    filters: Filters,
 }
 
 impl SqliteReader {
@@ -693,12 +705,14 @@ impl RowReader for SqliteReader {
     fn release_memory(&mut self) {
         caches::release(&self.connection);
         self.version = -1;
+        self.filters = Filters::default();
     }
 
     fn begin(&mut self) -> Result<Option<Meta>, StorageError> {
         let path = self.path.clone();
         let failed = error(&path, "read");
         self.connection.execute_batch("BEGIN").map_err(&failed)?;
+        self.filters.on_begin();
         let begun = self.refresh().map_err(&failed).and_then(|()| read_meta(&self.connection, &path));
         if begun.is_err() {
             // The first error is the more useful one.
@@ -720,7 +734,8 @@ impl RowReader for SqliteReader {
     }
 
     fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), StorageError> {
-        self.rows().walk(range, visit)
+        let SqliteReader { path, connection, schema, tables, filters, .. } = self;
+        Rows { path, connection, schema, tables }.walk(range, filters, visit)
     }
 
     fn verify_row_counts(&mut self, tables: &[TableId], rows_max: u64) -> Result<bool, StorageError> {
@@ -831,7 +846,7 @@ fn encode(row: &rusqlite::Row<'_>, original: usize, key: i64, bytes: &mut Vec<u8
         }
     }
     let computed = checksum(key, bytes);
-    match row.get_ref(original + 1) {
+    match row.get_ref(original + 1).map(without_run) {
         Ok(ValueRef::Integer(stored)) if stored == i64::from(computed) => Condition::Intact,
         Ok(ValueRef::Integer(stored)) if stored == i64::from(!computed) => Condition::ValueLost,
         _ => Condition::Damaged,
@@ -853,6 +868,19 @@ fn value<'a>(row: &'a rusqlite::Row<'_>, place: usize) -> rusqlite::Result<Value
 
 fn checksum(key: i64, row: &[u8]) -> u32 {
     crc32c(crc32c(0, &key.to_le_bytes()), row)
+}
+
+/// Returns the column `checksum` for a row of a [run](runs). The lower half also covers the number of the run.
+fn with_run(checksum: u32, run: u32) -> i64 {
+    i64::from(run) << 32 | i64::from(checksum ^ run)
+}
+
+/// Returns the value that the column `checksum` would have in run 0.
+fn without_run(stored: ValueRef<'_>) -> ValueRef<'_> {
+    match stored {
+        ValueRef::Integer(stored) => ValueRef::Integer((stored as u32 ^ (stored >> 32) as u32).into()),
+        damaged => damaged,
+    }
 }
 
 fn meta_checksum(meta: &Meta) -> u32 {

@@ -2,11 +2,13 @@
 
 use std::ops::ControlFlow;
 
-use base::rows::{Projection, Row, RowView, RowWriter, Scan, TableId, Value};
-use rusqlite::Statement;
+use base::rows::{Index, Projection, Row, RowView, RowWriter, Scan, TableId, Value};
+use rusqlite::{Connection, Statement};
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::in_place::InPlace;
+use crate::checkpoint::sqlite::runs::Runs;
+use crate::checkpoint::sqlite::terms::Seek;
 use crate::checkpoint::sqlite::{SqliteReader, error, index_name, name, read_row, terms, value};
 
 impl RowView for SqliteReader {
@@ -102,11 +104,12 @@ impl RowView for SqliteReader {
                 None => format!(", {expression}"),
             }
         });
-        let by = index.map(|index| format!(" INDEXED BY {}", index_name(&table_name, index))).unwrap_or_default();
-        let select = format!("SELECT key, {order}{} FROM {table_name}{by}", wanted.collect::<String>());
+        let select = format!("SELECT key, {order}{} FROM {table_name}", wanted.collect::<String>());
         let group = scan.index.map(|(_, group)| values(group)).unwrap_or_default();
         let mut bytes = Vec::new();
-        for seek in terms::seeks(index, &group, scan.after, scan.descending) {
+        let range = Range { table: &table_name, index, group: &group, after: scan.after, descending: scan.descending };
+        for seek in seeks(&self.connection, range, |runs| runs.after(None)).map_err(&failed)? {
+            let seek = seek.map_err(&failed)?;
             let sql = format!("{select} {}", seek.clauses);
             let mut statement = self.connection.prepare_cached(&sql).map_err(&failed)?;
             bind(&mut statement, &seek.parameters).map_err(&failed)?;
@@ -129,6 +132,30 @@ impl RowView for SqliteReader {
         }
         Ok(())
     }
+}
+
+/// The entries that begin with `group` and follow `after`. Without an index: the rows, by key.
+#[derive(Clone, Copy)]
+pub(super) struct Range<'a> {
+    pub(super) table: &'a str,
+    pub(super) index: Option<&'a Index>,
+    pub(super) group: &'a [Value<'a>],
+    pub(super) after: Option<(i64, i64)>,
+    pub(super) descending: bool,
+}
+
+/// Returns the seeks that yield the rows of a range. If its index has runs, `select` returns those to search.
+pub(super) fn seeks<'a>(
+    connection: &'a Connection,
+    Range { table, index, group, after, descending }: Range<'a>,
+    select: impl FnOnce(&Runs<'_>) -> rusqlite::Result<Vec<i64>>,
+) -> rusqlite::Result<Box<dyn Iterator<Item = rusqlite::Result<Seek<'a>>> + 'a>> {
+    if let Some(runs) = index.filter(|index| index.is_random()).map(|index| Runs::new(connection, table, index)) {
+        return Ok(Box::new(runs.seeks(select(&runs)?, group, after, descending)?));
+    }
+    let by = index.map(|index| format!("INDEXED BY {} ", index_name(table, index))).unwrap_or_default();
+    let seeks = terms::seeks(index, group, after, descending).into_iter();
+    Ok(Box::new(seeks.map(move |seek| Ok(Seek { clauses: format!("{by}{}", seek.clauses), ..seek }))))
 }
 
 fn values(row: Row<'_>) -> Vec<Value<'_>> {

@@ -2,9 +2,13 @@
 
 use base::rows::{Excerpt, Index, IndexTerm, Value};
 
+/// The [run](super::runs) of a row.
+pub(super) const RUN: &str = "checksum >> 32";
+
 /// Returns the values of an entry, without the key. `of` is empty, or the name of a table with a dot.
 pub(super) fn values(index: &Index, of: &str) -> Vec<String> {
-    index.group.iter().copied().chain(index.order).map(|term| value(term, of)).collect()
+    let run = index.is_random().then(|| format!("{of}{RUN}"));
+    run.into_iter().chain(index.group.iter().copied().chain(index.order).map(|term| value(term, of))).collect()
 }
 
 /// Returns the value of an [`IndexTerm`].
@@ -40,7 +44,7 @@ pub(super) fn presence(index: &Index, of: &str) -> Option<String> {
 
 /// Consecutive rows of which SQLite finds the first without reading others.
 pub(super) struct Seek<'a> {
-    /// The clauses `WHERE` and `ORDER BY`.
+    /// The clauses that follow the name of the table.
     pub(super) clauses: String,
     pub(super) parameters: Vec<Value<'a>>,
 }

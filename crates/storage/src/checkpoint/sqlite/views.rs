@@ -21,9 +21,7 @@ pub(super) fn make_views(
     tables: &BTreeSet<(TableId, u32)>,
 ) -> rusqlite::Result<()> {
     for view in schema.views {
-        let selects = selects(view, schema, tables);
-        // SQL has no union of zero tables.
-        let sql = (!selects.is_empty()).then(|| format!("CREATE VIEW {} AS {}", view.name, union_all(selects)));
+        let sql = definition(view, schema, tables).map(|select| format!("CREATE VIEW {} AS {select}", view.name));
         let mut current = connection.prepare("SELECT 1 FROM sqlite_master WHERE name = ? AND sql = ?")?;
         if !current.exists((view.name, &sql))? {
             connection.execute_batch(&format!("DROP VIEW IF EXISTS {}; {}", view.name, sql.unwrap_or_default()))?;
@@ -32,10 +30,36 @@ pub(super) fn make_views(
     Ok(())
 }
 
+/// Returns the `SELECT` of a whole view, unless it has no table: SQL has no empty union.
+fn definition(view: &View, schema: &Schema, tables: &BTreeSet<(TableId, u32)>) -> Option<String> {
+    let names = Some(names(view, schema, tables)).filter(|names| !names.is_empty())?;
+    Some(match split(view) {
+        Some((before, columns, after)) => {
+            let union = union_all(names.iter().map(|table| format!("SELECT {columns} FROM {table}")).collect());
+            format!("{before}({union}){after}")
+        }
+        None => union_all(selects(view, schema, tables)),
+    })
+}
+
 /// Returns the `SELECT` of a view for each of its existing tables.
 pub(super) fn selects(view: &View, schema: &Schema, tables: &BTreeSet<(TableId, u32)>) -> Vec<String> {
+    let select = |table: &String| match split(view) {
+        Some((before, _, after)) => format!("{before}{table}{after}"),
+        None => view.select.replace("{table}", table),
+    };
+    names(view, schema, tables).iter().map(select).collect()
+}
+
+fn names(view: &View, schema: &Schema, tables: &BTreeSet<(TableId, u32)>) -> Vec<String> {
     let slices = view.over.iter().flat_map(|table| tables.range((*table, 0)..=(*table, u32::MAX)));
-    slices.map(|(table, slice)| view.select.replace("{table}", &name(schema, *table, *slice))).collect()
+    slices.map(|(table, slice)| name(schema, *table, *slice)).collect()
+}
+
+/// Returns the text before `{tables: COLUMNS}`, these columns, and the text after them.
+fn split(view: &View) -> Option<(&str, &str, &str)> {
+    let (before, rest) = view.select.split_once("{tables: ")?;
+    rest.split_once('}').map(|(columns, after)| (before, columns, after))
 }
 
 /// Combines any number of `SELECT` statements, in nested groups of at most [`TERMS_MAX`].

@@ -4,7 +4,7 @@ use base::rows::{Row, RowWriter, Schema, TableId, Value};
 use rusqlite::Statement;
 
 use super::in_place::{InPlace, value_at, with_value};
-use super::{Condition, SqliteCheckpoint, checksum, error, name, read_source};
+use super::{Condition, SqliteCheckpoint, checksum, error, name, read_source, with_run};
 use crate::StorageError;
 
 /// Number of rows in a statement, if there are that many. SQLite keeps its positions in the table and the indexes
@@ -35,27 +35,32 @@ impl SqliteCheckpoint {
         let rows: Vec<_> = rows.collect();
         let keys = rows.iter().map(|(key, _)| *key).collect();
         self.row_counts.before_put(&self.connection, &name(&self.schema, table, slice), keys).map_err(&failed)?;
+        let run = self.last_runs.take(&self.connection, &self.schema, (table, slice), rows.len() as u64);
+        let run = run.map_err(&failed)?;
         let (many, rest) = rows.split_at(rows.len() - rows.len() % together);
         for (rows, count) in [(many, together), (rest, 1)].into_iter().filter(|(rows, _)| !rows.is_empty()) {
             let sql = insert(&self.schema, table, slice, count);
             let mut statement = self.connection.prepare_cached(&sql).map_err(&failed)?;
             for rows in rows.chunks(count) {
                 for (offset, &(key, row)) in (0..).step_by(width).zip(rows) {
-                    if !bind(&mut statement, offset, (key, row), columns).map_err(&failed)? {
+                    if !bind(&mut statement, offset, (key, row), columns, run).map_err(&failed)? {
                         let (resolved, condition) = match owner {
                             Some((in_place, place)) if self.own(&in_place, key).map_err(&failed)? => {
                                 (with_value(row, place, Value::Null), Condition::Intact)
                             }
                             _ => self.resolve(key, row)?,
                         };
-                        bind(&mut statement, offset, (key, Row(&resolved)), columns).map_err(&failed)?;
+                        bind(&mut statement, offset, (key, Row(&resolved)), columns, run).map_err(&failed)?;
                         if condition == Condition::ValueLost {
-                            let marked = i64::from(!checksum(key, &resolved));
+                            let marked = with_run(!checksum(key, &resolved), run);
                             statement.raw_bind_parameter(offset + columns.0 + 2, marked).map_err(&failed)?;
                         }
                     }
                 }
                 statement.raw_execute().map_err(&failed)?;
+                if count > 1 {
+                    self.yielding.maybe_yield();
+                }
             }
         }
         Ok(())
@@ -87,6 +92,7 @@ impl SqliteCheckpoint {
             if run.len() >= RANGE_KEYS_MIN && owner.is_none() {
                 let mut statement = prepare(format!("DELETE FROM {name} WHERE key BETWEEN ? AND ?"))?;
                 deleted += statement.execute([run[0], run[run.len() - 1]]).map_err(&failed)?;
+                self.yielding.maybe_yield();
                 continue;
             }
             for &key in run {
@@ -141,6 +147,7 @@ fn bind(
     offset: usize,
     (key, row): (i64, Row<'_>),
     (original, columns): (usize, usize),
+    run: u32,
 ) -> rusqlite::Result<bool> {
     statement.raw_bind_parameter(offset + 1, key)?;
     let mut values = row.reader();
@@ -166,7 +173,7 @@ fn bind(
     assert!(values.is_empty(), "a row has as many values as its table has columns");
     // The checksum would include nulls that a reader omits.
     assert!(!ends_with_null, "values of added columns are written by RowWriter::added");
-    statement.raw_bind_parameter(offset + original + 2, i64::from(checksum(key, row.0)))?;
+    statement.raw_bind_parameter(offset + original + 2, with_run(checksum(key, row.0), run))?;
     Ok(true)
 }
 
