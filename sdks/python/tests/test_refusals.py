@@ -7,10 +7,10 @@ import threading
 from pathlib import Path
 
 import pytest
-from harness import LONGEST, PASS, Answer, Call, Run, Treatment, problem, until
+from harness import LONGEST, PASS, Answer, Call, Run, Treatment, expect_timely, problem, until
 from scenarios.access import guarded_server
 
-from codeq import Codeq, Refused, Retry
+from codeq import Codeq, Error, Fail, NewTask, Policy, Refused, Retry, current_job
 
 NO_SPACE = problem(507, "no_space", retry_after=1)
 
@@ -123,3 +123,58 @@ def test_results_wait_for_space_and_delay_no_other(servers: Run, caplog: pytest.
             until(lambda: any("heartbeat" in call.path and last in call.body for call in proxy.calls), "the lease is extended")
             has_space.set()
             assert [task.result(LONGEST) for task in large] == ["large"] * 5
+
+
+@pytest.mark.parametrize(
+    ("how", "refusal", "is_released"),
+    [
+        ("save", problem(507, "no_space"), True),
+        ("wrapped", problem(429, "quota_exceeded"), True),
+        ("permanent", problem(429, "queue_full"), False),
+        ("producer", problem(507, "no_space"), False),
+    ],
+)
+def test_a_refused_request_of_a_task_costs_no_attempt(
+    servers: Run, caplog: pytest.LogCaptureFixture, *, how: str, refusal: Treatment, is_released: bool
+) -> None:
+    def is_refused(call: Call) -> bool:
+        return "/save" in call.path or b'"child"' in call.body
+
+    with servers.scene(f"no-capacity-{how}"):
+        proxy = servers.proxy(servers.server, lambda call: refusal if is_refused(call) else PASS)
+        app = Codeq(proxy.url, retry_for=1)
+
+        @app.task(f"python.capacity.{how}", max_attempts=1)
+        def split() -> None:
+            if how == "save":
+                current_job().save("place", 1)
+            elif how == "producer":
+                app.create("child", 1)
+            try:
+                current_job().add_tasks([NewTask("child", 1)])
+            except Error as error:
+                raise (Fail if how == "permanent" else RuntimeError)("cannot split") from error
+
+        task = split.create()
+        with app.worker() as worker:
+            ending = until(
+                lambda: [each for each in proxy.calls if each.is_report() or "/abandon" in each.path], "the attempt ends"
+            )[0]
+        assert json.loads(ending.body).get("delaySeconds") == (5 if is_released else None)
+        assert bool(worker.summary.released) == (f"{task.id} is released" in caplog.text) == is_released
+        assert app.get(task.id).attempts == (0 if is_released else 1)
+        expect_timely(sum(map(is_refused, proxy.calls)) > 1, "the request was not repeated")
+
+
+@pytest.mark.parametrize("limit", ["task", "queue", "worker"])
+def test_a_function_waits_for_capacity_only_within_its_time_limit(servers: Run, limit: str) -> None:
+    with servers.scene(f"no-capacity-{limit}"):
+        proxy = servers.proxy(servers.server, lambda call: NO_SPACE if "/save" in call.path else PASS)
+        app, queue = Codeq(proxy.url), f"python.capacity.{limit}"
+        app.task(queue)(lambda: current_job().save("place", 1))
+        if limit == "queue":
+            app.queues.set_policy(queue, Policy(max_run_seconds=4))
+        task = app.create(queue, {}, max_attempts=100, attempt_timeout=4 if limit == "task" else 600)
+        with app.worker(time_limit=4 if limit == "worker" else 600) as worker:
+            until(lambda: worker.summary.released, "the task is released")
+        expect_timely(app.get(task.id).attempts == 0, "the lack of capacity has cost an attempt")

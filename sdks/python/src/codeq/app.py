@@ -160,8 +160,8 @@ class Codeq(Tasks):
         tasks = [NewTask(queue, payload, **options) for payload in payloads]
         return creation.surrounded(self.middleware, tasks, partial(creation.create_many, self._calls))
 
-    def _children(self, parent: Task, key: str | None, when_full: WhenFull | None) -> Children:
-        return Children(self, parent, key, when_full)
+    def _children(self, parent: Task, key: str | None, when_full: WhenFull | None, deadline: float) -> Children:
+        return Children(self, parent, key, when_full, deadline)
 
     def _request(self, method: str, path: str, body: object = None, *, is_idempotent: bool = False) -> Flow[Any]:
         """Calls a route of the server that has no method here, and returns the parsed answer.

@@ -15,7 +15,7 @@ from urllib.parse import quote
 from .batching import send_items
 from .calls import Answer, Calls, Flow, Request, post
 from .convert import dump
-from .errors import Error, OutcomeUnknown, Problem, Refused
+from .errors import NO_CAPACITY, Error, OutcomeUnknown, Problem, Refused
 from .logs import Piece
 from .task import Task
 from .version import USER_AGENT
@@ -35,8 +35,6 @@ STATE_MAX = 64 << 10
 STATE_TOO_LARGE = "state_too_large"
 DRAINING = "worker_draining"
 """The code with which the server refuses the claims of a process that an operator drains."""
-NO_SPACE = "no_space"
-"""The code with which the server refuses a large result while its disk is full. It still accepts small ones."""
 
 
 @dataclass(frozen=True)
@@ -175,13 +173,13 @@ def progress(calls: Calls, task: Task, percent: float, text: str) -> Flow[None]:
     yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/heartbeat", dump(members)))
 
 
-def save(calls: Calls, task: Task, name: str, text: bytes) -> Flow[None]:
-    """Saves the JSON `text` in the state of a claimed task."""
+def save_request(task: Task, name: str, text: bytes) -> Request:
+    """Returns the request that saves the JSON `text` in the state of a claimed task."""
     if (size := len(name.encode()) + len(text)) > STATE_MAX:
         # A server may close the connection before it has read a large body.
         raise Refused(Problem(413, STATE_TOO_LARGE, f"the value has {size} bytes, the limit is {STATE_MAX}", definite=True))
     body = b'{"leaseToken":%b,"state":{%b:%b}}' % (dump(task.lease_token), dump(name), text)
-    yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/save", body))
+    return post(f"tasks/{quote(task.id, safe='')}/save", body)
 
 
 def log(calls: Calls, task: Task, piece: Piece) -> Flow[None]:
@@ -201,16 +199,16 @@ def release(calls: Calls, task: Task, delay: float) -> Flow[None]:
 
 
 def report(calls: Calls, reports: Sequence[Report]) -> Flow[list[Settled | Error]]:
-    """Reports the outcomes of attempts and returns what became of each task. The caller repeats a refusal with `NO_SPACE`."""
+    """Reports the outcomes of attempts and returns what became of each task. The caller repeats a refusal with `NO_CAPACITY`."""
 
     def send(items: bytes, seconds: float) -> Flow[Answer]:
-        request = post("tasks/batch/results", b'{"results":[%b]}' % items, is_urgent=True, final_codes=[NO_SPACE])
+        request = post("tasks/batch/results", b'{"results":[%b]}' % items, is_urgent=True, final_codes=NO_CAPACITY)
         return calls.call(request, seconds, math.inf)
 
     def read(item: dict[str, Any]) -> Settled:
         return Settled(item["result"]["status"], item["result"].get("delayMs", 0) / 1000)
 
-    results = yield from send_items([each.text for each in reports], send, read, REPORT_RETRY, [NO_SPACE])
+    results = yield from send_items([each.text for each in reports], send, read, REPORT_RETRY, NO_CAPACITY)
     for place, result in enumerate(results):
         if isinstance(result, Refused) and (result.maybe_done or reports[place].maybe_done):
             reports[place].maybe_done = True

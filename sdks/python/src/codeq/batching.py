@@ -67,7 +67,7 @@ def _send_once(
         answer = yield from post(b",".join(items), max(until - time.monotonic(), 0))
         results = answer.json()["results"]
     except Refused as refusal:
-        if len(items) == 1 or refusal.problem.status not in (400, 404, 413, 507):
+        if len(items) == 1 or refusal.problem.status not in (400, 404, 413, 429, 507):
             return [(refusal, refusal.maybe_done)] * len(items)
         # The server may accept smaller requests, and one item must not fail the others.
         half = len(items) // 2

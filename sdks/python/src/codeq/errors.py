@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from .task import Task
 
+NO_CAPACITY = ("no_space", "quota_exceeded", "queue_full")
+"""The codes with which the server refuses a request until other tasks have ended or were deleted."""
+
 
 class _Picklable(Exception):
     """An exception whose constructor takes something other than its message. Process pools pickle exceptions."""
@@ -35,6 +38,9 @@ class Error(_Picklable, Exception):
 
     maybe_done: bool = False
     """Whether an earlier attempt of the same call may have had an effect."""
+
+    _releases_task: bool = False
+    """Whether the server had no capacity for the saved state or the children of a leased task."""
 
 
 class Refused(Error):

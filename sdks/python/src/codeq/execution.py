@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+from . import capacity
 from .attempts import Report
 from .calls import Flow
 from .causes import describe
@@ -166,6 +167,8 @@ def _failed(job: Job, error: BaseException) -> Outcome:
     task = job.task
     if isinstance(error, Fail):
         return failure(task, error, Report(task, error=_text(error), artifacts=job.artifacts))
+    if not isinstance(error, Release) and (refusal := capacity.refusal_in(error)):
+        return release_for_capacity(task, refusal)
     if not isinstance(error, (Release, Retry)):
         return failure(task, error)
     delay = None if error.after is None else seconds(error.after)
@@ -177,6 +180,12 @@ def _failed(job: Job, error: BaseException) -> Outcome:
     if isinstance(error, Release):
         return Outcome(None, delay=delay or 0)
     return failure(task, error, Report(task, error=_text(error), retry=True, delay=delay))
+
+
+def release_for_capacity(task: Task, refusal: Error) -> Outcome:
+    """Logs that the server has no capacity for a request of `task`, and returns the outcome that releases the task."""
+    log.warning("task %s is released, because the server has no capacity; the attempt does not count: %s", task.id, refusal)
+    return Outcome(None, delay=capacity.RELEASE_DELAY)
 
 
 def failure(task: Task, error: BaseException, report: Report | None = None) -> Outcome:

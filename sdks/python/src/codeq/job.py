@@ -8,6 +8,7 @@ import contextvars
 import copy
 import inspect
 import json
+import math
 import threading
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -15,8 +16,8 @@ from datetime import timedelta
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
-from . import attempts
-from .calls import Flow
+from . import attempts, capacity
+from .calls import Answer, Flow, Request
 from .convert import dump, load_returned
 from .errors import Problem, Refused
 from .logs import line_of
@@ -97,6 +98,8 @@ class Job:
         self._steps: set[str] = set()
         """The names of the steps that this attempt has begun."""
         self._occurrences: Occurrences | None = None
+        self._deadline = math.inf
+        """When waiting for capacity ends because of the worker's own time limit, on the monotonic clock."""
 
     @property
     def id(self) -> str:
@@ -177,6 +180,9 @@ class Job:
             with suppress(RuntimeError):  # The event loop of the wait is closed.
                 wake()
 
+    def _call(self, request: Request) -> Flow[Answer]:
+        return capacity.call(self.app._calls, self.task, request, self._deadline)
+
     # Saved state
 
     def saved(self, name: str, default: Any = None) -> Any:
@@ -227,7 +233,7 @@ class Job:
         except (TypeError, ValueError) as error:
             raise Fail(f"cannot save {name!r}: {error}") from error
         try:
-            yield from attempts.save(self.app._calls, self.task, name, text)
+            yield from self._call(attempts.save_request(self.task, name, text))
         except Refused as refusal:
             if refusal.code == attempts.STATE_TOO_LARGE:
                 raise Fail(f"cannot save {name!r}: {refusal}") from refusal
@@ -248,7 +254,7 @@ class Job:
         A later attempt adds only the tasks that are new, by their content or by `NewTask.keyed`. Equal calls have one effect.
         Of the calls with the same `key`, only the first one counts.
         """
-        children = self.app._children(self.task, key, when_full)
+        children = self.app._children(self.task, key, when_full, self._deadline)
         for part in split(tasks):
             self.app._transport.drive(children.add(part, self._counted()))
 
@@ -256,7 +262,7 @@ class Job:
         self, tasks: Iterable[NewTask] | AsyncIterable[NewTask], *, key: str | None = None, when_full: WhenFull | None = None
     ) -> None:
         """Like `add_tasks`, for handlers with `async def`."""
-        children = self.app._children(self.task, key, when_full)
+        children = self.app._children(self.task, key, when_full, self._deadline)
         async for part in asplit(tasks):
             await self.app._transport.adrive(children.add(part, self._counted()))
 
@@ -274,7 +280,9 @@ class Job:
         As with `add_tasks`, equal calls and calls with the same `key` have one effect. A later attempt extends the batch
         if it has the same `batch_key`, or the same name, labels and callbacks and shares a task with it.
         """
-        return self.app._transport.drive(self.app._children(self.task, key, when_full).add_batch(tasks, options, batch_key))
+        return self.app._transport.drive(
+            self.app._children(self.task, key, when_full, self._deadline).add_batch(tasks, options, batch_key)
+        )
 
     async def aadd_batch(
         self,
@@ -286,7 +294,9 @@ class Job:
         **options: Unpack[BatchOptions],
     ) -> Batch:
         """Like `add_batch`, for handlers with `async def`."""
-        return await self.app._transport.adrive(self.app._children(self.task, key, when_full).add_batch(tasks, options, batch_key))
+        return await self.app._transport.adrive(
+            self.app._children(self.task, key, when_full, self._deadline).add_batch(tasks, options, batch_key)
+        )
 
     def batch_results(self, *, children: bool = False, final: bool = False) -> Listing[BatchResult]:
         """Lists the ended tasks of the batch of this task, like `Batches.results`."""

@@ -357,4 +357,4 @@ class Holder:
             await self._client._transport.adrive(attempts.release(self._client._calls, task, 0))
 
     async def _save(self, task: Task, name: str, value: object) -> None:
-        await self._client._transport.adrive(attempts.save(self._client._calls, task, name, dump(value)))
+        await self._client._transport.adrive(self._client._calls.call(attempts.save_request(task, name, dump(value))))

@@ -6,15 +6,13 @@ import time
 from contextlib import suppress
 
 from ..calls import Answer, Calls, Flow, Pause, Request, pause
-from ..errors import Error, OutcomeUnknown, Refused, Unavailable
+from ..errors import NO_CAPACITY, Error, OutcomeUnknown, Refused, Unavailable
 from .publishing import continues_workflow
 
 ANSWER_MAX = 3.0
 """Time in seconds after which a read or a broadcast turns to another node. Celery's own time limits are about as short."""
 OUTAGE_MAX = 900.0
 """Time in seconds for which a worker tries to store the outcome of a task. It is long because finished work would be lost."""
-FULL = ("no_space", "quota_exceeded", "queue_full")
-"""A worker does not wait that long for room, because only the end of its own tasks may make some."""
 
 
 class CeleryCalls(Calls):
@@ -39,7 +37,8 @@ class CeleryCalls(Calls):
                 return answer
             except Error as error:
                 maybe_done = error.maybe_done = maybe_done or error.maybe_done
-                is_final = isinstance(error, Refused) or error.code in FULL or not request.is_idempotent
+                # A worker does not wait that long for capacity, because only the end of its own tasks may free some.
+                is_final = isinstance(error, Refused) or error.code in NO_CAPACITY or not request.is_idempotent
                 if is_final or time.monotonic() >= until or not continues_workflow():
                     raise
             rounds += 1

@@ -9,9 +9,11 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 import logging
+import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from .. import capacity
 from ..calls import Answer, Flow, Request
 from ..convert import dump_stable
 from ..creation import surrounded
@@ -35,10 +37,12 @@ Members = dict[str, object]
 class Children(Routes):
     """One call that adds children."""
 
-    def __init__(self, app: Codeq, parent: Task, key: str | None, when_full: WhenFull | None = None) -> None:
-        """`parent` is the claimed task."""
+    def __init__(
+        self, app: Codeq, parent: Task, key: str | None, when_full: WhenFull | None = None, deadline: float = math.inf
+    ) -> None:
+        """`parent` is the claimed task. Waiting for capacity ends by `deadline`."""
         super().__init__(app)
-        self._parent, self._key, self._when_full = parent, key, when_full
+        self._parent, self._key, self._when_full, self._deadline = parent, key, when_full, deadline
         self._occurrences = Occurrences()
         self._digest = hashlib.sha256()
         """Covers all parts so far, so equal parts of one list have different keys."""
@@ -77,7 +81,7 @@ class Children(Routes):
             if sum("key" in task for task in marked) > own_keys:
                 answer = yield from self._with_fallback(request(marked), request(tasks))
             else:
-                answer = yield from self._app._calls.call(request(marked))
+                answer = yield from self._call(request(marked))
             return self._read(answer, has_keys=bool(self._key or batch_key or own_keys))
 
         return surrounded(self._app.middleware, list(part.tasks), send)
@@ -101,14 +105,17 @@ class Children(Routes):
         """Sends `plain` if a member of version 0.4 prevents `keyed`. The first call does not wait for the upgrade."""
         for seconds in (0, None):
             try:
-                return (yield from self._app._calls.call(keyed, seconds))
+                return (yield from (self._call(keyed) if seconds is None else self._app._calls.call(keyed, seconds)))
             except Error as error:
                 field = error.problem.field if isinstance(error, Refused) else None
                 if error.code == "upgrade_in_progress" or (field or "").endswith("].key"):
                     break
                 if seconds is None or isinstance(error, Refused):
                     raise
-        return (yield from self._app._calls.call(plain))
+        return (yield from self._call(plain))
+
+    def _call(self, request: Request) -> Flow[Answer]:
+        return capacity.call(self._app._calls, self._parent, request, self._deadline)
 
     def _read(self, answer: Answer, *, has_keys: bool) -> Batch:
         """Returns the batch without the warnings about the SDK's own marks, and logs those about lost or doubled tasks."""

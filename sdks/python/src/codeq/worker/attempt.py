@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Any
 from .. import attempts
 from ..attempts import Report
 from ..calls import pause
-from ..errors import Error, Refused
-from ..execution import Outcome, failure
+from ..capacity import Waiting, margin
+from ..errors import NO_CAPACITY, Error, Refused
+from ..execution import Outcome, failure, release_for_capacity
 from ..function import TaskFunction
 from ..hooks import Event, EventKind, emit
 from ..http.waiting import resolve
@@ -38,6 +39,8 @@ REPORT_MARGIN = 0.25
 """Time in seconds before its `attempt_timeout` at which an attempt fails, so that the server still accepts the reason."""
 UNREPORTED_PER_SLOT = 4
 """Number of ended calls per slot whose outcomes may be on their way. Beyond it, a slot waits for its report."""
+NOT_ABOUT_REPORT = attempts.LEASE_LOST.union(NO_CAPACITY)
+"""The codes of refusals that the content of a report has not caused."""
 
 
 class TimeLimitExceeded(Exception):
@@ -165,6 +168,9 @@ class Attempts:
         jobs = call.jobs
         if self.last_claims:
             return [Outcome(None) for _ in jobs]
+        if limit := self._settings.time_limit:
+            for job in jobs:
+                job._deadline = time.monotonic() + limit - margin(limit)
         try:
             self._runner.start(call)
         except Exception as error:
@@ -224,9 +230,7 @@ class Attempts:
             if outcome is None:
                 log.error("task %s: the function was given up, because its lease is lost", task.id)
             elif outcome.report is None:
-                if self.last_claims:
-                    await asyncio.wait([self.last_claims])  # Otherwise one of them would get the task again.
-                await self._app._transport.adrive(attempts.release(self._app._calls, task, outcome.delay))
+                await self._release(task, outcome.delay)
                 kind = "released"
             else:
                 kind, refusal = await self._report(task, outcome.report)
@@ -238,16 +242,25 @@ class Attempts:
         del self._held[id(task)]
         self._note(kind, held, error, ended - held.received)
 
+    async def _release(self, task: Task, delay: float) -> None:
+        if self.last_claims:
+            await asyncio.wait([self.last_claims])  # Otherwise one of them would get the task again.
+        await self._app._transport.adrive(attempts.release(self._app._calls, task, delay))
+
     async def _report(self, task: Task, report: Report) -> tuple[EventKind, Refused | None]:
-        settled, refusal = await self._reports.send(report), None
-        if isinstance(settled, Refused) and settled.code not in attempts.LEASE_LOST and settled.problem.status != 401:
+        waiting = Waiting(self._app._calls, task)
+        settled, refusal = await self._reports.send(report, waiting), None
+        if isinstance(settled, Refused) and settled.code not in NOT_ABOUT_REPORT and settled.problem.status != 401:
             # Without a report, the task would be repeated after its lease and refused again. The refusal becomes its error.
             refusal, reason = settled, f"{settled}: {report.error}" if report.error else str(settled)
             report = Report(task, error=reason, retry=report.is_retry or refusal.problem.status >= 500)
             failure(task, refusal, report)
-            settled = await self._reports.send(report)
+            settled = await self._reports.send(report, waiting)
             if isinstance(settled, Refused) and settled.code in attempts.LEASE_LOST:
                 return "failed", refusal  # The server has ended the task with its refusal.
+        if isinstance(settled, Refused) and settled.code in NO_CAPACITY:
+            await self._release(task, release_for_capacity(task, settled).delay)
+            return "released", None
         if isinstance(settled, Error):
             raise settled
         if settled.status == "COMPLETED":

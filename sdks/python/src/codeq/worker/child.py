@@ -130,6 +130,8 @@ class Child:
             message = pickle.loads(text)
             if isinstance(message, Start):
                 self._jobs = [Job(task, self._app, self._log) for task in message.tasks]
+                for job in self._jobs:
+                    job._deadline = message.deadline
                 self._calls.put(self._jobs)
             elif isinstance(message, Interrupt):
                 for job in self._jobs:

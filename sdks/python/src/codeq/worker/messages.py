@@ -18,6 +18,8 @@ class Start:
     """To the process: call the function of these tasks."""
 
     tasks: list[Task]
+    deadline: float
+    """When waiting for capacity ends. All processes of a machine share the monotonic clock."""
 
 
 @dataclass(frozen=True)

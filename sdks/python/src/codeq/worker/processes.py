@@ -150,7 +150,7 @@ class Processes:
             return
         process = self._busy[call] = self._idle.pop()
         process.call = call
-        process.send(Start([job.task for job in call.jobs]))
+        process.send(Start([job.task for job in call.jobs], call.jobs[0]._deadline))
         for job in call.jobs:
             if job.interruption:
                 self.interrupt(call, job, job.interruption)

@@ -10,7 +10,8 @@ from .. import attempts
 from ..attempts import Report, Settled
 from ..batching import BATCH_MAX, fitting
 from ..calls import pause
-from ..errors import Error, OutcomeUnknown, Refused
+from ..capacity import Waiting
+from ..errors import NO_CAPACITY, Error, OutcomeUnknown, Refused
 from ..http.waiting import resolve
 
 if TYPE_CHECKING:
@@ -33,17 +34,21 @@ class Reports:
         self._senders: set[asyncio.Task[None]] = set()
         self._is_gathering = False
 
-    async def send(self, report: Report) -> Settled | Error:
-        """Returns the answer of the server. Repeats the report for as long as the server has no space for it.
+    async def send(self, report: Report, waiting: Waiting | None = None) -> Settled | Error:
+        """Returns the answer of the server. Repeats the report while the server has no capacity, until `waiting` ends.
 
         It waits here and not in a sender, which would delay the outcomes that the server accepts.
         """
         tries = 0
-        while isinstance(answer := await self._enqueue(report), Refused) and answer.code == attempts.NO_SPACE:
+        while isinstance(answer := await self._enqueue(report), Refused) and answer.code in NO_CAPACITY:
             tries += 1
             if tries == 1:
                 log.warning("task %s: the outcome is repeated until the server has space: %s", report.task_id, answer)
-            await asyncio.sleep(max(answer.problem.retry_after or 0, pause(tries)))
+            rest = max(answer.problem.retry_after or 0, pause(tries))
+            if waiting is None:
+                await asyncio.sleep(rest)
+            elif not await self._app._transport.adrive(waiting.pause(rest)):
+                break
         return answer
 
     def _enqueue(self, report: Report) -> asyncio.Future[Settled | Error]:
