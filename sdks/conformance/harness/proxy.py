@@ -25,6 +25,7 @@ class Call:
     authorization: str = ""
     connection: object = None
     """Equal for the requests of one connection."""
+    headers: dict[str, str] = field(default_factory=dict)
     at: float = field(default_factory=time.monotonic)
 
     def is_create(self) -> bool:
@@ -120,7 +121,7 @@ class ProxyHandler(BaseHTTPRequestHandler):
 
     def _forward(self) -> None:
         body = self._body()
-        call = Call(self.command, self.path, body, self.headers.get("Authorization", ""), self.connection)
+        call = Call(self.command, self.path, body, self.headers.get("Authorization", ""), self.connection, dict(self.headers))
         treatment = self.server.treatment(call)
         time.sleep(treatment.delay)
         if treatment.is_request_lost:

@@ -18,7 +18,7 @@ from uuid import uuid4
 import pytest
 from celery import Celery, chain, chord, group
 from celery.exceptions import ChordError, NotRegistered, TaskRevokedError
-from harness import IS_TIMED, LONGEST, Run, Server, until
+from harness import IS_TIMED, LONGEST, PASS, Run, Server, until
 from kombu.exceptions import OperationalError
 
 from codeq import Codeq, Task
@@ -27,6 +27,7 @@ from codeq.celery.scheduled import REPLY_BYTES_MAX
 from codeq.convert import dump
 
 TESTS = Path(__file__).parent
+SUCCESSOR = "Codeq-Successor-Of"
 LEASE = 3 if IS_TIMED else 12
 """Length in seconds of leases that a test outlasts. A worker keeps them through a stall of half that time."""
 
@@ -324,6 +325,30 @@ def test_a_task_that_kills_its_process_becomes_a_dead_letter(server: Server, tmp
         assert (dead.state, site.runs()) == ("DEAD", ["crash"] * 2)
         assert "WorkerLostError" in (dead.error_type or "")
         assert (f"w1:x:{worker.pid}", 2) in [(each.name, each.slots) for info in site.codeq.workers() for each in info.instances]
+
+
+@pytest.mark.parametrize("pool", ["prefork", "solo", "threads"])
+def test_a_successor_names_the_lease_of_its_predecessor(servers: Run, tmp_path: Path, pool: str) -> None:
+    with servers.scene(f"successors-{pool}"):
+        proxy = servers.proxy(servers.server, lambda _: PASS)
+        site = Site([servers.server], tmp_path)
+        site.settings["broker_url"] = proxy.url.replace("http", "codeq")
+        steps = chain(site.call("echo", "a"), site.call("extend", "b"))
+        results = [site.call("flaky").delay(), steps.delay(), chord([site.call("echo", 1)], site.call("echo")).delay()]
+        own_call = site.call("send_too_much").delay()
+        with site.worker(f"--pool={pool}", "--concurrency=1"):
+            assert [result.get(LONGEST) for result in results] == [1, "ab", [1]]
+            site.ended(own_call)
+            creations = [call for call in proxy.calls if call.is_create()]
+            leases = {
+                json.loads(call.body)["payload"]["task"]: lease for call in creations if (lease := call.headers.get(SUCCESSOR))
+            }
+            assert (sorted(leases), sum(SUCCESSOR in call.headers for call in creations)) == (["echo", "extend", "flaky"], 3)
+            assert leases["flaky"].split()[0] == site.tasks(results[0])[0].id
+            named = [lease.split() for lease in leases.values()]
+            reports = [dump({"taskId": task, "leaseToken": token})[:-1] for task, token in named]
+            until(lambda: all(any(report in call.body for call in proxy.calls) for report in reports), "the leases end")
+            assert not any(token.encode() in call.body for call in creations for _, token in named)
 
 
 def test_a_full_server_drains(servers: Run, tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from ..causes import describe
 from ..convert import dump
 from .holder import Delivery
 from .messages import printable
+from .publishing import LEASE
 from .transport import Message
 
 RESULT_MAX = 256
@@ -32,6 +33,8 @@ def watch(request: Any, **_: Any) -> None:
 def _watch(request: Any, delivery: Delivery) -> None:
     holder, task, plain = delivery.holder, delivery.task, type(request)
     delivery.is_watched = True
+    # Every pool passes this dictionary to the process or thread that runs the task.
+    request.request_dict["properties"] = {**request.message.properties, LEASE: f"{task.id} {task.lease_token}"}
 
     def revoked() -> bool:
         if is_revoked := bool(plain.revoked(request)):

@@ -9,6 +9,9 @@ from __future__ import annotations
 import inspect
 from typing import Any
 
+LEASE = "codeq_lease"
+"""The property of a Celery request with the id and the lease token of its task. Celery would copy a header to a retry."""
+
 
 def wants_retries() -> bool | None:
     """Returns `retry`, or `None` outside of a publication and while kombu reconnects between its own repeats."""
@@ -24,6 +27,14 @@ def continues_workflow() -> bool:
     if not trace or trace["eager"]:
         return False
     return bool(trace["state"] or caller("celery.app.task", "retry") or caller("celery.app.task", "replace"))
+
+
+def predecessor() -> str | None:
+    """Returns the value of the header `Codeq-Successor-Of`, if the publication continues the workflow of a leased task."""
+    if not continues_workflow():
+        return None
+    request = caller("celery.app.trace", "trace_task")["request"] or {}
+    return (request.get("properties") or {}).get(LEASE)
 
 
 def reply_lifetime() -> float | None:

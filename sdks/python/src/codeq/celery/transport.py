@@ -18,13 +18,15 @@ from kombu.transport import virtual
 from ..app import Codeq
 from ..attempts import Report
 from ..calls import Request, pause
+from ..creation import create
 from ..errors import OutcomeUnknown, Refused, Unavailable
+from ..hooks import Creation
 from ..version import VERSION
 from .broadcasts import Arrival, Channels, Subscription, channel_of, is_broadcast
 from .holder import Delivery, Holder
 from .inbox import Inbox
 from .messages import Raw, header_time, queue_of, to_task
-from .publishing import reply_lifetime, wants_retries
+from .publishing import predecessor, reply_lifetime, wants_retries
 from .revoking import cancel_revoked
 from .settings import Settings, with_advice
 from .threads import flush_log
@@ -106,7 +108,10 @@ class Channel(virtual.Channel):
         if "task" not in message["headers"] and (lifetime := reply_lifetime()):
             message["properties"]["expiration"] = str(round(lifetime * 1000))
         priority = self._get_message_priority(message, reverse=self.connection.settings.reverse_priorities)
-        client._transport.drive(client._create(to_task(queue, message, priority)))
+        creation = Creation([to_task(queue, message, priority)])
+        if "task" in message["headers"] and (lease := predecessor()):
+            creation.headers["Codeq-Successor-Of"] = lease
+        client._transport.drive(create(client._calls, creation))
 
     def _next_delivery_tag(self) -> int:
         return int(next(self._delivery_tags))
