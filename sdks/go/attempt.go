@@ -16,6 +16,7 @@ const delayDays = 3650
 type running struct {
 	task      *Task
 	client    *Client
+	held      *lease
 	artifacts artifacts
 	saved     savedState
 	log       attemptLog
@@ -37,7 +38,8 @@ type verdict struct {
 	// outcome is nil if the task returns to its queue, where workers can claim it after delay.
 	outcome *outcome
 	delay   time.Duration
-	err     error
+	// err is the reason for a failure. Without an outcome, it is the lack of capacity for which the task returns.
+	err error
 }
 
 func failedVerdict(task *Task, err error, isRetryable bool) verdict {
@@ -63,6 +65,7 @@ func (w *Worker) process(base context.Context, task *Task, received time.Time) {
 	// A claim can be answered while the worker stops.
 	isWanted := handle != nil && w.stopping.Err() == nil
 	held := w.leases.hold(ctx, current, received, cancel, isWanted)
+	current.held = held
 	if overdue > 0 && isWanted {
 		defer time.AfterFunc(time.Until(received.Add(overdue)), func() { w.giveUp(held, ErrTimeout) }).Stop()
 	}
@@ -122,6 +125,8 @@ func verdictOf(current *running, value any, err, ended error) verdict {
 		return verdict{delay: later.delay}
 	} else if errors.Is(err, ErrRelease) || !isExplicit && errors.Is(ended, ErrStopping) {
 		return verdict{}
+	} else if errors.Is(err, errNoCapacity) && !(isExplicit && failure.isPermanent) {
+		return verdict{delay: capacityDelay, err: err}
 	}
 	cause := causeOf(err)
 	if ended == ErrTimeout && !errors.Is(err, ErrTimeout) {
@@ -177,7 +182,9 @@ func (w *Worker) conclude(ctx context.Context, held *lease, found verdict) {
 	var attempt Attempt
 	if found.outcome != nil {
 		w.releases.Store(0)
-		attempt = w.settle(held.task, found)
+		attempt = w.settle(ctx, held, found)
+	} else if found.err != nil {
+		attempt = w.releaseForCapacity(ctx, held.task, found.err)
 	} else {
 		attempt = w.release(ctx, held.task, found.delay)
 	}

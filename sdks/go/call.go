@@ -37,8 +37,8 @@ type call struct {
 	retryFor time.Duration
 	// ofWorker says that the caller logs outages itself, and outlasts faults that would end the call of a producer.
 	ofWorker bool
-	// endsAtNoSpace says that the caller repeats the call after [NoSpace].
-	endsAtNoSpace bool
+	// endsWithoutCapacity says that the caller repeats the call if the server lacks capacity.
+	endsWithoutCapacity bool
 	// answerUntil replaces the context of the call while a request is under way. It can be nil.
 	answerUntil context.Context
 	header      map[string]string
@@ -111,7 +111,7 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 			found.maybeDone = maybeDone
 			return found, nil
 		}
-		if failure.isFinal() || call.endsAtNoSpace && failure.Code == NoSpace {
+		if failure.isFinal() || call.endsWithoutCapacity && failure.lacksCapacity() {
 			return answer{maybeDone: maybeDone}, failure
 		}
 		// The time for which the server held the request does not count.

@@ -20,8 +20,8 @@ type childrenRequest struct {
 
 func (r *running) addChildren(ctx context.Context, request childrenRequest) (*Batch, error) {
 	request.LeaseToken = r.task.LeaseToken
-	batch, err := fetch[Batch](ctx, r.client, post(taskPath(r.task.ID, "/children"), request))
-	if err != nil {
+	batch := new(Batch)
+	if err := r.send(ctx, post(taskPath(r.task.ID, "/children"), request), batch); err != nil {
 		return nil, err
 	}
 	for _, warning := range batch.Warnings {

@@ -41,6 +41,7 @@ const (
 	leaseLost      Code = "lease_lost"
 	notInProgress  Code = "not_in_progress"
 	notOwner       Code = "not_owner"
+	queueFull      Code = "queue_full"
 	resultNotFound Code = "result_not_found"
 	resultTooLarge Code = "result_too_large"
 	tooManyWaiters Code = "too_many_waiters"
@@ -78,7 +79,9 @@ type Error struct {
 	// isLocal says that the fault lies in the token source, a certificate or a proxy. Another server may work. Waiting
 	// helps only after a repair, so only workers do it.
 	isLocal bool
-	cause   error
+	// releasesTask says that the server had no capacity for the saved state or the children of a leased task.
+	releasesTask bool
+	cause        error
 }
 
 // Error returns the message and the code.
@@ -93,7 +96,7 @@ func (e *Error) Error() string {
 // Is reports whether target is the [Code] of this error.
 func (e *Error) Is(target error) bool {
 	code, ok := target.(Code)
-	return ok && code == e.Code
+	return ok && code == e.Code || e.releasesTask && target == errNoCapacity
 }
 
 // Unwrap returns the cause, for example [context.DeadlineExceeded].

@@ -98,3 +98,47 @@ func TestResultsWaitForSpaceAndDelayNoOther(t *testing.T) {
 		})
 	}
 }
+
+func TestLackOfCapacityCostsNoAttempt(t *testing.T) {
+	save := func(ctx context.Context, _ *codeq.Client) error { return codeq.Save(ctx, "place", 1) }
+	for _, example := range []struct {
+		name, code string
+		status     int
+		handle     func(context.Context, *codeq.Client) error
+		// ending is part of the request that ends the attempt.
+		ending string
+	}{
+		{"save", "no_space", 507, save, `"delaySeconds":5`},
+		{"wrapped", "quota_exceeded", 429, func(ctx context.Context, _ *codeq.Client) error {
+			return fmt.Errorf("cannot split: %w", codeq.AddTasks(ctx, batchTasks("child", 1)))
+		}, `"delaySeconds":5`},
+		{"permanent", "queue_full", 429, func(ctx context.Context, _ *codeq.Client) error { return codeq.Fail(save(ctx, nil)) }, "FAILED"},
+		{"producer", "no_space", 507, func(ctx context.Context, client *codeq.Client) error {
+			_, err := client.Create(ctx, "child", 1)
+			return err
+		}, "FAILED"},
+	} {
+		t.Run(example.name, func(t *testing.T) {
+			t.Parallel()
+			var refusals atomic.Int64
+			endings := make(chan string, 10)
+			_, client := intercepted(t, func(writer http.ResponseWriter, request *http.Request, body string, pass func()) {
+				if path := request.URL.Path; strings.HasSuffix(path, "/abandon") || strings.HasSuffix(path, "/results") {
+					endings <- body
+				} else if strings.HasSuffix(path, "/save") || strings.Contains(body, `"child"`) {
+					// The second pause is too long for a handler.
+					pause := 1 + (refusals.Add(1)-1)*60_000
+					http.Error(writer, fmt.Sprintf(`{"code":%q,"definite":true,"retryAfterMs":%d}`, example.code, pause), example.status)
+					return
+				}
+				pass()
+			})
+			mustCreate(t, client, "a", 1)
+			start(t, client, codeq.Logger(slog.New(new(logRecorder))),
+				codeq.Consume("a", func(ctx context.Context, _ int) error { return example.handle(ctx, client) }))
+			if ending := <-endings; !strings.Contains(ending, example.ending) || refusals.Load() < 2 {
+				t.Errorf("expected %s after a repetition, found %s after %d refusals", example.ending, ending, refusals.Load())
+			}
+		})
+	}
+}

@@ -76,8 +76,9 @@ var outcomes = map[string]Outcome{
 
 // settle reports an outcome. If the server refuses it, for example because the result is too large, it reports the
 // refusal instead. Otherwise the task would be repeated and refused again.
-func (w *Worker) settle(task *Task, found verdict) Attempt {
-	answer, err := w.tell(found.outcome), found.err
+func (w *Worker) settle(ctx context.Context, held *lease, found verdict) Attempt {
+	task := held.task
+	answer, err := w.tell(held, found.outcome), found.err
 	var refusal *Error
 	if errors.As(answer.err, &refusal) && refusal.isAboutOutcome() {
 		err = errors.Join(err, refusal)
@@ -85,11 +86,14 @@ func (w *Worker) settle(task *Task, found verdict) Attempt {
 		if found.outcome.Error != "" {
 			reason += ": " + found.outcome.Error
 		}
-		answer = w.tell(failedOutcome(task, reason, found.outcome.Retryable || refusal.Status >= 500))
+		answer = w.tell(held, failedOutcome(task, reason, found.outcome.Retryable || refusal.Status >= 500))
 		if isLost(answer.err) {
 			// The server has failed the task itself.
 			return Attempt{Task: task, Outcome: OutcomeFailed, Err: err}
 		}
+	}
+	if errors.As(answer.err, &refusal) && refusal.lacksCapacity() {
+		return w.releaseForCapacity(ctx, task, errors.Join(refusal, err))
 	}
 	if answer.err != nil {
 		return Attempt{Task: task, Outcome: OutcomeLost, Err: errors.Join(answer.err, err)}
@@ -103,21 +107,19 @@ func (e *Error) isAboutOutcome() bool {
 }
 
 // tell reports an outcome and waits until a server has accepted or refused it, or the time is over. It repeats the
-// outcome for as long as the server has no space for it. A sender that waited instead would delay the other outcomes.
-func (w *Worker) tell(outcome *outcome) settled {
+// outcome while the server has no capacity and the lease lasts. A sender that waited would delay the other outcomes.
+func (w *Worker) tell(held *lease, outcome *outcome) settled {
 	report := &report{outcome: outcome, settled: make(chan settled, 1)}
 	for tries := 1; ; tries++ {
 		answer := w.submit(report)
 		var refusal *Error
-		if !errors.As(answer.err, &refusal) || refusal.Code != NoSpace {
+		if !errors.As(answer.err, &refusal) || !refusal.lacksCapacity() {
 			return answer
 		}
 		if tries == 1 {
 			w.log.Error("an outcome is repeated until the server has space", "task", outcome.TaskID, "error", refusal)
 		}
-		select {
-		case <-time.After(max(refusal.retryAfter, pause(tries))):
-		case <-w.done:
+		if !w.leases.wait(held, max(refusal.retryAfter, pause(tries)), w.done) {
 			return answer
 		}
 	}
@@ -188,7 +190,7 @@ func (w *Worker) sendBatch(ctx context.Context, batch []*report) {
 		for place, answer := range w.sendOnce(ctx, batch, time.Until(end)) {
 			report := batch[place]
 			var failure *Error
-			isOpen := errors.As(answer.err, &failure) && !failure.isSettled && !failure.isFinal() && failure.Code != NoSpace
+			isOpen := errors.As(answer.err, &failure) && !failure.isSettled && !failure.isFinal() && !failure.lacksCapacity()
 			var wait time.Duration
 			if isOpen {
 				wait = itemPause(failure, tries)
@@ -223,11 +225,11 @@ func (w *Worker) sendOnce(ctx context.Context, batch []*report, longest time.Dur
 		} `json:"results"`
 	}
 	call := post(tasksPath+"/batch/results", map[string]any{"results": items})
-	call.retryFor, call.ofWorker, call.endsAtNoSpace = max(longest, time.Millisecond), true, true
+	call.retryFor, call.ofWorker, call.endsWithoutCapacity = max(longest, time.Millisecond), true, true
 	answer, err := w.client.do(ctx, call, &answers)
 	var failure *Error
 	isTooLarge := errors.As(err, &failure) &&
-		(failure.Status == http.StatusBadRequest || failure.Status == http.StatusRequestEntityTooLarge || failure.Code == NoSpace)
+		(failure.Status == http.StatusBadRequest || failure.Status == http.StatusRequestEntityTooLarge || failure.lacksCapacity())
 	for _, report := range batch {
 		report.maybeDone = report.maybeDone || answer.maybeDone
 	}

@@ -95,7 +95,7 @@ func runStep[T any](ctx context.Context, current *running, name string, run func
 
 func (r *running) save(ctx context.Context, name string, text json.RawMessage) error {
 	body := map[string]any{"leaseToken": r.task.LeaseToken, "state": map[string]json.RawMessage{name: text}}
-	_, err := r.client.do(context.WithoutCancel(ctx), post(taskPath(r.task.ID, "/save"), body), nil)
+	err := r.send(context.WithoutCancel(ctx), post(taskPath(r.task.ID, "/save"), body), nil)
 	if errors.Is(err, StateTooLarge) {
 		return Fail(err)
 	} else if err == nil {
