@@ -152,9 +152,9 @@ final class Attempts {
         var duration = job.age();
         job.closeLog();
         if (verdict.outcome() == null) {
-            return release(task, verdict.delay(), duration);
+            return verdict.error() == null ? release(task, verdict.delay(), duration) : releaseForCapacity(task, verdict.error(), duration);
         }
-        var answer = reports.tell(verdict.outcome());
+        var answer = reports.tell(job, verdict.outcome());
         var error = verdict.error();
         var refusal = answer.failure();
         if (refusal != null && refusal.isFinal() && refusal.status() != 401 && !refusal.isLeaseLost()) {
@@ -162,13 +162,15 @@ final class Attempts {
             boolean isRetryable = verdict.outcome().isRetryable() || refusal.status() >= 500;
             var own = verdict.outcome().error();
             var reason = refusal.getMessage() + (own == null ? "" : ": " + own);
-            answer = reports.tell(Verdict.failed(task, reason, isRetryable, null, error, Cause.NONE).outcome());
+            answer = reports.tell(job, Verdict.failed(task, reason, isRetryable, null, error, Cause.NONE).outcome());
             if (answer.failure() != null && answer.failure().isLeaseLost()) {
                 // The server has failed the task itself.
                 return new JobAttempt(task, Outcome.FAILED, error, duration);
             }
         }
-        if (answer.failure() != null) {
+        if (answer.failure() != null && answer.failure().lacksCapacity()) {
+            return releaseForCapacity(task, answer.failure(), duration);
+        } else if (answer.failure() != null) {
             // Several reports can share one failure.
             var lost = new CodeqException(answer.failure().code(), "no server accepted the outcome", false, answer.failure());
             if (error != null) {
@@ -184,6 +186,12 @@ final class Attempts {
             default -> Outcome.FAILED;
         };
         return new JobAttempt(task, outcome, error, duration);
+    }
+
+    private JobAttempt releaseForCapacity(Task task, Throwable refusal, Duration duration) {
+        var text = "task " + task.id() + " is released, because the server has no capacity; the attempt does not count: ";
+        Worker.LOG.log(Level.WARNING, text + refusal.getMessage());
+        return release(task, Capacity.RELEASE_DELAY, duration);
     }
 
     /** Returns a task to its queue. */

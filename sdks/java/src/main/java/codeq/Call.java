@@ -31,8 +31,8 @@ final class Call {
     boolean isRepeatable = true;
     /** Whether the caller logs outages itself, and outlasts faults that would end the call of a producer. */
     boolean isOfWorker;
-    /** Whether the caller repeats the call after {@link CodeqException#NO_SPACE}. */
-    boolean endsAtNoSpace;
+    /** Whether the caller repeats the call if the server lacks capacity. */
+    boolean endsWithoutCapacity;
     /** Whether the answer is a file. */
     boolean isBinary;
     /** Whether the client should start no further attempt. */

@@ -12,14 +12,16 @@ import java.util.stream.Stream;
  * This class numbers equal tasks, so that the server does not take those of several requests for one.
  */
 final class Children {
+    private final Job job;
     private final Task parent;
     /** The number of tasks with each content. The limit of a batch bounds its size. */
     private final Map<String, Integer> counts = new HashMap<>();
     /** For each list, how often earlier ones had its contents. A repeated list gets the same numbers. */
     private final Map<String, Map<String, Integer>> before = new HashMap<>();
 
-    Children(Task parent) {
-        this.parent = parent;
+    Children(Job job) {
+        this.job = job;
+        parent = job.task();
     }
 
     /** {@code key} is null if each task is recognised on its own. {@code whenFull} can be null too. */
@@ -83,7 +85,7 @@ final class Children {
 
     private Batches.Batch send(Map<String, Object> body, WhenFull whenFull) {
         body.putAll(Wire.object("leaseToken", parent.data.leaseToken(), "whenFull", WhenFull.wire(whenFull)));
-        var batch = parent.codeq.send(Call.post(Call.task(parent.id(), "/children"), body), Batches.Batch.class);
+        var batch = Capacity.send(job, Call.post(Call.task(parent.id(), "/children"), body), Batches.Batch.class);
         for (var warning : batch.warnings()) {
             if (warning.field().equals("key") || warning.field().equals("tasks")) {
                 Worker.LOG.log(Level.WARNING, "the children of task " + parent.id() + ": " + warning.detail());

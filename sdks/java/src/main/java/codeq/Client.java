@@ -88,7 +88,7 @@ final class Client {
                 failure = refusal;
             }
             failure.isMaybeDone = isMaybeDone;
-            if (failure.isFinal() || call.endsAtNoSpace && failure.isNoSpace()) {
+            if (failure.isFinal() || call.endsWithoutCapacity && failure.lacksCapacity()) {
                 throw failure;
             }
             // The time for which the server held the request does not count.

@@ -477,6 +477,11 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         }
     }
 
+    /** Returns the time in nanoseconds for which this client repeats a call. */
+    long retryFor() {
+        return limit == null ? client.retryFor : Math.min(client.retryFor, Client.nanos(limit));
+    }
+
     private long deadline() {
         return System.nanoTime() + (limit == null ? Client.FOREVER : Client.nanos(limit));
     }

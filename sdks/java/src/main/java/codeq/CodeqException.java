@@ -53,6 +53,8 @@ public class CodeqException extends RuntimeException {
      * after a repair, so only workers do it.
      */
     boolean isLocal;
+    /** Whether the server had no capacity for the saved state or the children of a leased task. */
+    boolean releasesTask;
 
     CodeqException(String code, String message, boolean isDefinite, Throwable cause) {
         this(new Wire.Item(code, message, isDefinite), 0, cause);
@@ -163,8 +165,9 @@ public class CodeqException extends RuntimeException {
         return status == 404 && code.equals(UNEXPECTED_RESPONSE);
     }
 
-    boolean isNoSpace() {
-        return code.equals(NO_SPACE);
+    /** Returns whether the server refuses the request until other tasks have ended or were deleted. */
+    boolean lacksCapacity() {
+        return code.equals(NO_SPACE) || code.equals(QUOTA_EXCEEDED) || code.equals("queue_full");
     }
 
     /** Returns whether the server refused the request because the lease has ended. */

@@ -37,6 +37,9 @@ public final class Job {
     /** The jobs whose handler the current thread runs, or null. */
     static final ThreadLocal<List<Job>> OF_THREAD = new ThreadLocal<>();
 
+    /** The end of the lease, as {@link System#nanoTime}. {@link Leases} sets it. */
+    volatile long leaseEnd;
+
     private final Task task;
     private volatile CancelReason reason;
     private volatile boolean isTimedOut;
@@ -151,7 +154,7 @@ public final class Job {
 
     private synchronized Children children() {
         if (children == null) {
-            children = new Children(task);
+            children = new Children(this);
         }
         return children;
     }
@@ -216,7 +219,7 @@ public final class Job {
 
     private synchronized SavedState savedState() {
         if (savedState == null) {
-            savedState = new SavedState(task);
+            savedState = new SavedState(this);
         }
         return savedState;
     }

@@ -65,6 +65,7 @@ final class Leases {
             this.giveUp = giveUp;
             this.job = job;
             length = TimeUnit.MILLISECONDS.toNanos(job.task().data.leaseMs());
+            job.leaseEnd = since + length;
             long limit = (long) (job.task().data.attemptTimeoutSeconds() * 1e9);
             long margin = Math.min(limit / 10, TIME_TO_STOP);
             deadline = since + (limit == 0 ? Client.FOREVER : limit - margin);
@@ -253,6 +254,7 @@ final class Leases {
             if (answer.ok()) {
                 lease.since = sent;
                 lease.length = TimeUnit.MILLISECONDS.toNanos(answer.leaseMs());
+                lease.job.leaseEnd = sent + lease.length;
                 watch(lease);
                 if (answer.cancelRequested()) {
                     lease.job.cancel(Job.CancelReason.TASK_CANCELLED);

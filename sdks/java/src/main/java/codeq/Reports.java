@@ -95,21 +95,21 @@ final class Reports {
 
     /**
      * Reports an outcome and waits until a server has accepted or refused it, or the time is over. Repeats the outcome
-     * for as long as the server has no space for it. A sender that waited instead would delay the other outcomes.
+     * while the server has no capacity and the lease lasts. A sender that waited instead would delay the other outcomes.
      */
-    Settled tell(Outcome outcome) {
+    Settled tell(Job job, Outcome outcome) {
         var report = new Report(outcome, false);
         for (int tries = 1; ; tries++) {
             var answer = submit(report);
             var refusal = answer.failure();
-            if (refusal == null || !refusal.isNoSpace()) {
+            if (refusal == null || !refusal.lacksCapacity()) {
                 return answer;
             }
             if (tries == 1) {
                 var text = "the outcome of " + outcome.task().attemptName() + " is repeated until the server has space: ";
                 Worker.LOG.log(Level.ERROR, text + refusal.getMessage());
             }
-            if (!Client.sleep(Math.max(TimeUnit.MILLISECONDS.toNanos(refusal.retryAfterMs), Client.pause(tries)))) {
+            if (!Capacity.sleep(job, Capacity.pause(refusal, tries))) {
                 return answer;
             }
             report = new Report(outcome, report.isMaybeDone);
@@ -201,7 +201,7 @@ final class Reports {
                 var report = batch.get(place);
                 var answer = answers.get(place);
                 var failure = answer.failure();
-                boolean isOpen = failure != null && !failure.isSettled && !failure.isFinal() && !failure.isNoSpace();
+                boolean isOpen = failure != null && !failure.isSettled && !failure.isFinal() && !failure.lacksCapacity();
                 long pause = isOpen ? Client.itemPause(failure, tries) : 0;
                 if (isOpen && System.nanoTime() + pause - end < 0) {
                     report.isMaybeDone |= !failure.isDefinite();
@@ -226,7 +226,7 @@ final class Reports {
         try {
             var outcomes = batch.stream().map(report -> report.outcome.wire()).toList();
             var call = Call.post(Call.TASKS + "/batch/results", Map.of("results", outcomes)).ofWorker(end - System.nanoTime());
-            call.endsAtNoSpace = true;
+            call.endsWithoutCapacity = true;
             var answer = client.send(call, Wire.Items.class);
             var results = answer.value().results();
             if (results.size() == batch.size()) {
@@ -239,7 +239,7 @@ final class Reports {
         }
         boolean isMaybeDone = failure.isMaybeDone;
         batch.forEach(report -> report.isMaybeDone |= isMaybeDone);
-        if (batch.size() > 1 && (failure.status() == 400 || failure.status() == 413 || failure.isNoSpace())) {
+        if (batch.size() > 1 && (failure.status() == 400 || failure.status() == 413 || failure.lacksCapacity())) {
             // The server may accept fewer or smaller outcomes in a request. One outcome must not fail the others.
             int half = batch.size() / 2;
             var answers = new ArrayList<>(sendOnce(batch.subList(0, half), end));

@@ -13,13 +13,15 @@ final class SavedState {
     /** The server's limit for the names and values together. */
     static final int BYTES = 64 << 10;
 
+    private final Job job;
     private final Task task;
     private final Map<String, Json.Raw> values;
     /** The names of the steps that run or have finished. */
     private final Set<String> steps = new HashSet<>();
 
-    SavedState(Task task) {
-        this.task = task;
+    SavedState(Job job) {
+        this.job = job;
+        task = job.task();
         values = new HashMap<>(task.savedState());
     }
 
@@ -107,13 +109,13 @@ final class SavedState {
      */
     private void sendUninterruptibly(Call call) {
         try {
-            task.codeq.send(call, Json.Raw.class);
+            Capacity.send(job, call, Json.Raw.class);
         } catch (CodeqException failure) {
             if (!Thread.interrupted()) {
                 throw failure;
             }
             try {
-                task.codeq.send(call, Json.Raw.class);
+                Capacity.send(job, call, Json.Raw.class);
             } finally {
                 Thread.currentThread().interrupt();
             }

@@ -10,7 +10,7 @@ import java.util.concurrent.TimeoutException;
  *
  * @param outcome the report for the server, or null if the task returns to its queue
  * @param delay the time until workers can claim a returned task
- * @param error the reason for a failure, or null
+ * @param error the reason for a failure, the lack of capacity for which the task returns, or null
  */
 record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
     static final Verdict RELEASE = new Verdict(null, Duration.ZERO, null);
@@ -46,7 +46,11 @@ record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
     }
 
     static Verdict thrown(Job job, Throwable failure) {
-        if (failure instanceof JobException choice) {
+        boolean isDecided = failure instanceof JobException choice && choice.kind != JobException.Kind.RETRY;
+        var refusal = isDecided ? null : Capacity.refusalIn(failure);
+        if (refusal != null) {
+            return new Verdict(null, Capacity.RELEASE_DELAY, refusal);
+        } else if (failure instanceof JobException choice) {
             if (choice.delay != null && choice.delay.compareTo(LONGEST_DELAY) > 0) {
                 var reason = "invalid delay " + choice.delay + ", the maximum is " + LONGEST_DELAY.toDays() + " days: ";
                 return failed(job.task(), reason + describe(choice), true, null, choice, Cause.of(choice));

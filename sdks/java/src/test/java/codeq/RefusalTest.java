@@ -2,6 +2,7 @@ package codeq;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertLinesMatch;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.ArrayList;
@@ -10,6 +11,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 import java.util.logging.Logger;
 import java.util.stream.Stream;
@@ -18,6 +20,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** A server that refuses claims, logs and reports. */
@@ -185,6 +188,45 @@ class RefusalTest {
             awaitText(extensions, large.get(4).id());
             hasSpace.set(true);
             large.forEach(task -> assertEquals("large", task.await(String.class)));
+        }
+    }
+
+    /** {@code ending} is part of the request that ends the attempt. */
+    @ParameterizedTest
+    @CsvSource({
+        "save, 507, no_space, \"delaySeconds\":5", "wrapped, 429, quota_exceeded, \"delaySeconds\":5",
+        "permanent, 429, queue_full, FAILED", "producer, 507, no_space, FAILED"})
+    void releasesATaskWhoseOwnRequestFindsNoCapacity(String how, int status, String code, String ending) throws Exception {
+        var refusals = new AtomicInteger();
+        var endings = new LinkedBlockingQueue<String>();
+        try (var codeq = refusing(request -> {
+            if (request.path().contains("/abandon") || request.path().contains("/results")) {
+                endings.add(request.body());
+            } else if (request.path().contains("/save") || String.valueOf(request.body()).contains("\"child\"")) {
+                // The second pause is too long for a handler.
+                var problem = "{\"code\": \"%s\", \"definite\": true, \"retryAfterMs\": %d}";
+                return new Transport.Response(status, problem.formatted(code, refusals.getAndIncrement() * 60_000), false);
+            }
+            return null;
+        })) {
+            codeq.create("a", 1);
+            codeq.worker().consume("a", int.class, (number, job) -> {
+                try {
+                    switch (how) {
+                        case "wrapped" -> job.addTasks(List.of(BatchTask.of(NewTask.of("child", 1))));
+                        case "producer" -> codeq.create("child", 1);
+                        default -> job.save("place", 1);
+                    }
+                } catch (CodeqException refusal) {
+                    throw switch (how) {
+                        case "wrapped" -> new IllegalStateException("cannot split", refusal);
+                        case "permanent" -> JobException.fail("cannot save", refusal);
+                        default -> refusal;
+                    };
+                }
+            }).start();
+            var found = endings.take();
+            assertTrue(found.contains(ending) && refusals.get() >= 2, found + " after " + refusals + " refusals");
         }
     }
 }
