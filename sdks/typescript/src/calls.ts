@@ -6,7 +6,17 @@ import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js
 import { CodeqError, describe, type Problem } from "./errors.js";
 import { type JsonSettings, parse } from "./json.js";
 import { Nodes } from "./nodes.js";
-import { isAboutAll, isDefinite, isLoss, isRepeated, isUnauthorized, type Miss, NO_SPACE, pauseAfterLossMs, pauseMs } from "./repeat.js";
+import {
+  isAboutAll,
+  isDefinite,
+  isLoss,
+  isRepeated,
+  isUnauthorized,
+  lacksCapacity,
+  type Miss,
+  pauseAfterLossMs,
+  pauseMs,
+} from "./repeat.js";
 import { pause, within } from "./time.js";
 import { checkToken, expireToken, type Token } from "./token.js";
 import type { Warning } from "./warnings.js";
@@ -24,8 +34,8 @@ export interface Call extends Pick<Exchange, "path" | "body" | "headers" | "sign
    * because the answer would be lost, and it continues while something else than a server answers.
    */
   isPatient?: boolean;
-  /** Whether the call fails at once if the server lacks space, because the caller reports that and repeats the call. */
-  isNoSpaceFinal?: boolean;
+  /** Whether the call fails at once if the server lacks capacity, because the caller reports that and repeats the call. */
+  endsWithoutCapacity?: boolean;
   /** Time limit for each answer, if it is shorter than that of the client. */
   timeoutMs?: number;
   /** Whether a successful answer is a file or a redirection, and not JSON. */
@@ -68,9 +78,9 @@ const OWN_FIELD = /(^|\.)(extendSeconds|errorType|errorStack|occurrence)$/;
 /** Prepares an idempotent POST request. The server forwards it to the leader instead of redirecting the client. */
 export function post(path: string, body: string, options: PostOptions = {}): Call {
   // Spreading `options` would be several times slower.
-  const { isIdempotent = true, isPatient, isNoSpaceFinal, headers, waitMs, retryMs, timeoutMs, withdrawal } = options;
-  const target = `${path}?redirect=false`;
-  return { method: "POST", path: target, body, isIdempotent, isPatient, isNoSpaceFinal, headers, waitMs, retryMs, timeoutMs, withdrawal };
+  const { isIdempotent = true, isPatient, endsWithoutCapacity, headers, waitMs, retryMs, timeoutMs, withdrawal } = options;
+  path += "?redirect=false";
+  return { method: "POST", path, body, isIdempotent, isPatient, endsWithoutCapacity, headers, waitMs, retryMs, timeoutMs, withdrawal };
 }
 
 export class Calls {
@@ -182,7 +192,7 @@ export class Calls {
 
   #isRepeated(miss: Miss, call: Call, tries: number): boolean {
     if (this.isClosed || call.withdrawal?.aborted) return false;
-    if (call.isNoSpaceFinal && miss.kind === "refused" && miss.problem.status === NO_SPACE) return false;
+    if (call.endsWithoutCapacity && miss.kind === "refused" && lacksCapacity(miss.problem)) return false;
     if (isUnauthorized(miss) && typeof this.settings.token === "function") {
       // The source may have a new token by now.
       if (tries === 1 || call.isPatient || (miss.kind === "refused" && miss.problem.code === "token_expired")) return true;

@@ -201,6 +201,23 @@ export function isError(value: unknown): value is Error {
 
 /** Limit of the causes that the text of an error includes. A chain of causes can be a cycle. */
 const CAUSES_MAX = 8;
+/** Marks the errors of `releasingTask`. Both builds of the package know it. */
+const RELEASES_TASK = Symbol.for("codeq.ReleasesTask");
+
+/** Notes that the server had no capacity for the saved state or the children of a leased task. */
+export function releasingTask<Marked extends Error>(error: Marked): Marked {
+  return Object.defineProperty(error, RELEASES_TASK, { value: true });
+}
+
+/** Whether `error` or one of its causes is from `releasingTask`. Never throws. */
+export function releasesTask(error: unknown, causes = CAUSES_MAX): boolean {
+  try {
+    return isError(error) && (RELEASES_TASK in error || (causes > 0 && releasesTask(error.cause, causes - 1)));
+  } catch {
+    return false;
+  }
+}
+
 /** Limit of the errors that the text of an `AggregateError` names. */
 const AGGREGATED_MAX = 5;
 

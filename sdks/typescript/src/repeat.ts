@@ -17,7 +17,7 @@ export type Miss =
   | { kind: "refused"; problem: Problem };
 
 /** The status with which a server says that it lacks memory or disk space. */
-export const NO_SPACE = 507;
+const NO_SPACE = 507;
 
 const PAUSE_MIN_MS = 50;
 const PAUSE_MAX_MS = 2_000;
@@ -30,6 +30,11 @@ export function isDefinite(miss: Miss): boolean {
 /** Whether the same request would be refused again, regardless of the server's current state. */
 export function isFinal(problem: Problem): boolean {
   return problem.definite && ![408, 429, 503, NO_SPACE].includes(problem.status ?? 0);
+}
+
+/** Whether the server refuses the request until other tasks have ended or were deleted. */
+export function lacksCapacity({ code }: Pick<Problem, "code">): boolean {
+  return ["no_space", "quota_exceeded", "queue_full"].includes(code);
 }
 
 /** Whether the client repeats the request. `isIdempotent` says whether a repetition is harmless if the first attempt had an effect. */

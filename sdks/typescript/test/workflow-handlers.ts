@@ -1,5 +1,5 @@
 /** The handlers of workflows.test.ts, which it also runs in other processes and threads. */
-import { CodeqError, type Job, RetryError } from "../src/index.js";
+import { CodeqError, type Job, PermanentError, RetryError } from "../src/index.js";
 
 class Amount {
   readonly #cents: number;
@@ -75,5 +75,13 @@ export function sizes(_: unknown, { dependsOn }: Pick<Job, "dependsOn">): unknow
       if (!(error instanceof CodeqError && error.code === "result_not_found")) throw error;
       return dependency.resultOmitted ? "omitted" : "skipped";
     }
+  });
+}
+
+/** Ends with the error of a refused request, in the way that the id of its task names. */
+export async function refused(_: unknown, job: Job): Promise<void> {
+  if (job.id !== "wrapped" && job.id !== "permanent") return job.save("place", 1);
+  await job.addTasks([{ queue: "child", payload: 1 }]).catch((cause: unknown) => {
+    throw new (job.id === "wrapped" ? Error : PermanentError)("cannot split", { cause });
   });
 }

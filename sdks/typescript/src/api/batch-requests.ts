@@ -73,7 +73,7 @@ export class BatchRequests {
   async #sendKeyed(path: string, body: string, headers: Record<string, string>): Promise<Batch | undefined> {
     for (const retryMs of [0, undefined]) {
       try {
-        return (await this.#routes.calls.call<Batch>(post(path, body, { headers, retryMs }))).body;
+        return (await this.#routes.sender.call<Batch>(post(path, body, { headers, retryMs }))).body;
       } catch (thrown) {
         const { code, field } = CodeqError.from(thrown);
         if (code === "upgrade_in_progress" || field?.endsWith("].key")) break;

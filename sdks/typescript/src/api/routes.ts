@@ -26,7 +26,11 @@ export function withQuery(path: string, query: Query): string {
 }
 
 export class Routes {
-  constructor(readonly calls: Calls) {}
+  /** `sender` sends the requests that change something. */
+  constructor(
+    readonly calls: Calls,
+    readonly sender: Pick<Calls, "call"> = calls,
+  ) {}
 
   async get<Body>(path: string, query: Query = {}, signal?: AbortSignal): Promise<Body> {
     return (await this.calls.call<Body>({ method: "GET", path: withQuery(path, query), isIdempotent: true, signal })).body;
@@ -65,6 +69,6 @@ export class Routes {
   async #send<Body>(call: Call, given: object | string | undefined): Promise<Body> {
     const body = typeof given === "object" ? JSON.stringify(given) : given;
     const path = `${call.path}${call.path.includes("?") ? "&" : "?"}redirect=false`;
-    return (await this.calls.call<Body>({ ...call, path, body })).body;
+    return (await this.sender.call<Body>({ ...call, path, body })).body;
   }
 }

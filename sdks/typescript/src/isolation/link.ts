@@ -1,7 +1,7 @@
 /** The link of an isolated handler. The worker performs its requests, because it has the connections and the middleware. */
 import type { AnyTask, Content } from "../api/batch-requests.js";
 import type { Batch, BatchResultOptions } from "../api/batches.js";
-import { CodeqError } from "../errors.js";
+import { CodeqError, releasesTask, releasingTask } from "../errors.js";
 import type { ChildRequest, Link, LinkData, LinkRequests } from "../job-calls.js";
 import { type JsonSettings, parse, stringify } from "../json.js";
 import { type LinkAnswer, type LinkRequest, receiveError, sendError } from "./messages.js";
@@ -52,7 +52,9 @@ export class ChildLink implements Link {
     this.#send({ type: "request", number, name, input });
     const answer = await new Promise<LinkAnswer>((resolve) => this.#open.set(number, resolve));
     if ("value" in answer) return answer.value as Value;
-    throw "problem" in answer ? CodeqError.of(answer.problem) : receiveError(answer.error);
+    if ("error" in answer) throw receiveError(answer.error);
+    const error = CodeqError.of(answer.problem);
+    throw answer.releasesTask ? releasingTask(error) : error;
   }
 
   /** A message would copy the payload without its `toJSON`. */
@@ -69,6 +71,7 @@ export async function perform(link: Link | undefined, { number, name, input }: L
     if (!link) throw new Error("the job of an isolated handler must come from a worker");
     return { type: "answer", number, value: await (link[name] as (...input: unknown[]) => Promise<unknown>)(...input) };
   } catch (error) {
-    return { type: "answer", number, ...(error instanceof CodeqError ? { problem: error.toProblem() } : { error: sendError(error) }) };
+    if (error instanceof CodeqError) return { type: "answer", number, problem: error.toProblem(), releasesTask: releasesTask(error) };
+    return { type: "answer", number, error: sendError(error) };
   }
 }

@@ -9,6 +9,8 @@ import {
   PermanentError,
   type Problem,
   ReleaseError,
+  releasesTask,
+  releasingTask,
   RetryError,
 } from "../errors.js";
 import type { Job, JobCalls, NewArtifact } from "../handlers.js";
@@ -26,7 +28,11 @@ export interface LinkRequest {
   input: unknown[];
 }
 
-export type LinkAnswer = { type: "answer"; number: number } & ({ value: unknown } | { problem: Problem } | { error: SentError });
+export type LinkAnswer = { type: "answer"; number: number } & (
+  | { value: unknown }
+  | { problem: Problem; releasesTask: boolean }
+  | { error: SentError }
+);
 
 export type ToChild =
   | { type: "run"; module: string; name: string; payload: unknown; job: JobData; link: LinkData }
@@ -68,6 +74,7 @@ export interface SentError {
   stack?: string | undefined;
   cause?: string | undefined;
   delayMs?: number | undefined;
+  releasesTask?: boolean;
 }
 
 export function sendError(error: unknown): SentError {
@@ -75,18 +82,19 @@ export function sendError(error: unknown): SentError {
   if (!isError(error)) return { kind: "other", name: "Error", message: describe(error), details };
   const name = error instanceof InterruptedError ? "AbortError" : error.name;
   const cause = error.cause === undefined ? undefined : describe(error.cause);
-  const sent = { name, message: messageOf(error), details, stack: error.stack, cause };
+  const sent = { name, message: messageOf(error), details, stack: error.stack, cause, releasesTask: releasesTask(error) };
   if (error instanceof RetryError) return { ...sent, kind: "retry", delayMs: error.delayMs };
   if (error instanceof ReleaseError) return { ...sent, kind: "release", delayMs: error.delayMs };
   return { ...sent, kind: error instanceof PermanentError ? "permanent" : "other" };
 }
 
-export function receiveError({ kind, name, message, details, stack, cause, delayMs }: SentError): Error {
+export function receiveError({ kind, name, message, details, stack, cause, delayMs, releasesTask: isMarked }: SentError): Error {
   const makers = {
     permanent: () => new PermanentError(message),
     retry: () => new RetryError(message, { delayMs }),
     release: () => new ReleaseError(message, { delayMs }),
     other: () => new Error(message),
   };
-  return withDetails(Object.assign(makers[kind](), { name, stack }, cause === undefined ? {} : { cause }), details);
+  const error = withDetails(Object.assign(makers[kind](), { name, stack }, cause === undefined ? {} : { cause }), details);
+  return isMarked ? releasingTask(error) : error;
 }

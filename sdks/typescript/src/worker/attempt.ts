@@ -1,7 +1,16 @@
 /** One run of a handler: its job, its interruptions, and what its end means for the task. */
 import { type Calls, post } from "../calls.js";
 import { checkNumber } from "../checks.js";
-import { CodeqError, describe, InterruptedError, type Interruption, PermanentError, ReleaseError, RetryError } from "../errors.js";
+import {
+  CodeqError,
+  describe,
+  InterruptedError,
+  type Interruption,
+  PermanentError,
+  ReleaseError,
+  releasesTask,
+  RetryError,
+} from "../errors.js";
 import { type Job, type NewArtifact, storedResult } from "../handlers.js";
 import { jobCalls, type Link, LINK, type LinkedJob, LOG } from "../job-calls.js";
 import { lineOf, type Lines } from "../logs.js";
@@ -10,6 +19,7 @@ import { guarded } from "../missing-results.js";
 import { detailsOf, withDetails, withType } from "../stacks.js";
 import { dateOf, type Dependency, type TaskRecord, taskPath, traceOf } from "../task.js";
 import { TIMER_MAX_MS } from "../time.js";
+import { Capacity } from "./capacity.js";
 import { fetchOmitted } from "./dependencies.js";
 import { ServerLink } from "./link.js";
 import { type Logs, UnsentLog } from "./logs.js";
@@ -31,6 +41,8 @@ export type Verdict =
   /** `value` is what the handler returned or threw. */
   | { kind: "outcome"; outcome: Outcome; value: unknown }
   | { kind: "release"; delayMs: number }
+  /** The server had no capacity for a request of the handler. */
+  | { kind: "no-capacity"; error: unknown }
   | { kind: "lost"; error: unknown };
 
 export const RELEASE: Verdict = { kind: "release", delayMs: 0 };
@@ -54,6 +66,7 @@ export class Attempt {
   /** The time at which the server ends the attempt. */
   #limitAt = Infinity;
   #link: Link | undefined;
+  #capacity: Capacity | undefined;
   /** Made on demand, because a signal costs more than the rest of an attempt. */
   #controller: AbortController | undefined;
   #interruption: Interruption | undefined;
@@ -70,6 +83,11 @@ export class Attempt {
     this.#leaseMs = leaseMs;
     this.#dependsOn = task.dependsOn?.map(guarded) ?? [];
     this.job = Attempt.#jobOf(this);
+  }
+
+  /** Made on demand, because most attempts never wait for capacity. */
+  get capacity(): Capacity {
+    return (this.#capacity ??= new Capacity(this.#calls, this.task, this.#leaseMs));
   }
 
   /** Runs the handler until it ends or the attempt is abandoned. */
@@ -141,6 +159,7 @@ export class Attempt {
       }
       if (error instanceof ReleaseError) return { kind: "release", delayMs: error.delayMs > 0 ? error.delayMs : 0 };
       if (error instanceof PermanentError) return exception("failed", error);
+      if (releasesTask(error)) return { kind: "no-capacity", error };
       if (error instanceof RetryError) return exception("retry", error, delayMs && Math.max(delayMs, 0));
       if (this.#interruption === "lease_lost") return { kind: "lost", error: new InterruptedError("lease_lost") };
       // Functions that received the signal throw its reason, or an AbortError.
@@ -171,7 +190,7 @@ export class Attempt {
   /** The members are the object's own and need no `this`, so handlers can destructure and copy it. */
   static #jobOf(attempt: Attempt): LinkedJob {
     const { task } = attempt;
-    const link = (): Link => (attempt.#link ??= new ServerLink(attempt.#calls, attempt.#middleware, task));
+    const link = (): Link => (attempt.#link ??= new ServerLink(attempt.#calls, attempt.#middleware, task, attempt.capacity));
     // Spreading them would be several times slower.
     const { saved, save, step, addTasks, addBatch, batchResults } = jobCalls(link);
     return {

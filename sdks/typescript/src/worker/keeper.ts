@@ -59,7 +59,7 @@ export class LocalKeeper implements Keeper {
       headers: this.#headers,
       isIdempotent: false,
       isPatient: true,
-      isNoSpaceFinal: true,
+      endsWithoutCapacity: true,
       waitMs,
       retryMs: CLAIM_RETRY_MS,
       withdrawal: this.#withdrawal.signal,

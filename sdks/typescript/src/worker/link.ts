@@ -8,6 +8,7 @@ import type { ChildRequest, Link } from "../job-calls.js";
 import { type JsonSettings, stringify } from "../json.js";
 import type { Middleware } from "../middleware.js";
 import { type TaskRecord, taskPath } from "../task.js";
+import type { Capacity } from "./capacity.js";
 import { Occurrences } from "./occurrences.js";
 
 export class ServerLink implements Link {
@@ -19,11 +20,11 @@ export class ServerLink implements Link {
   readonly #requests: BatchRequests;
   readonly #occurrences = new Occurrences();
 
-  constructor(calls: Calls, middleware: readonly Middleware[], task: TaskRecord) {
+  constructor(calls: Calls, middleware: readonly Middleware[], task: TaskRecord, capacity: Capacity) {
     const { hasBigints, isStrict } = calls.settings;
     this.settings = { hasBigints, isStrict };
     this.#task = task;
-    this.#routes = new Routes(calls);
+    this.#routes = new Routes(calls, capacity);
     this.#requests = new BatchRequests(this.#routes, middleware);
     for (const [name, value] of Object.entries(task.savedState ?? {})) this.state.set(name, stringify(value, { hasBigints })!);
   }

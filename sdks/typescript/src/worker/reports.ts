@@ -6,8 +6,9 @@ import { type Calls, post } from "../calls.js";
 import { batchLength } from "../creation.js";
 import { CodeqError, type ErrorDetails, type Problem } from "../errors.js";
 import { parse } from "../json.js";
-import { isFinal, itemPauseMs, NO_SPACE } from "../repeat.js";
+import { isFinal, itemPauseMs, lacksCapacity } from "../repeat.js";
 import { type TaskRecord, taskPath } from "../task.js";
+import type { Capacity } from "./capacity.js";
 import { isLeaseLost } from "./leases.js";
 
 /** Limit of concurrent requests. */
@@ -33,6 +34,12 @@ export interface Settled {
   delayMs?: number;
 }
 
+/** The attempt that a report belongs to. */
+interface Reporter {
+  readonly task: TaskRecord;
+  readonly capacity: Capacity;
+}
+
 interface Report {
   task: string;
   outcome: Outcome;
@@ -41,8 +48,9 @@ interface Report {
   /** Whether an earlier attempt to report may have had an effect. */
   isMaybeDone: boolean;
   begun: number;
-  /** Whether the worker has warned that the server lacks space for it. */
-  isWarned?: boolean;
+  /** The number of refusals for a lack of capacity. */
+  refusals: number;
+  attempt: Reporter;
   resolve: (settled: Settled) => void;
   reject: (error: CodeqError) => void;
 }
@@ -58,27 +66,28 @@ export class Reports {
     this.#calls = calls;
   }
 
-  /** Reports an outcome and waits until the server accepts or refuses it. */
-  tell({ id: task, leaseToken = "" }: TaskRecord, outcome: Outcome): Promise<Settled> {
+  /** Reports an outcome and waits until the server accepts or refuses it. A lack of capacity counts only when the attempt must end. */
+  tell(attempt: Reporter, outcome: Outcome): Promise<Settled> {
+    const { id: task, leaseToken = "" } = attempt.task;
     return new Promise((resolve, reject) => {
       const json = reportJson(task, leaseToken, outcome);
-      this.#enqueue({ task, outcome, json, tries: 0, isMaybeDone: false, begun: performance.now(), resolve, reject });
+      this.#enqueue({ task, outcome, json, tries: 0, refusals: 0, attempt, isMaybeDone: false, begun: performance.now(), resolve, reject });
     });
   }
 
   /** Fails the attempt whose outcome the server has refused. A failure keeps its message, type and stack. */
-  async tellRefusal(task: TaskRecord, outcome: Outcome, { status = 0, message }: CodeqError): Promise<Settled> {
+  async tellRefusal(attempt: Reporter, outcome: Outcome, { status = 0, message }: CodeqError): Promise<Settled> {
     const kind = outcome.kind === "retry" || status >= 500 || status === 401 ? "retry" : "failed";
     if (outcome.kind !== "completed") {
       const own = outcome.error.length > REFUSED_LENGTH_MAX ? `${outcome.error.slice(0, REFUSED_LENGTH_MAX)}...` : outcome.error;
       try {
-        return await this.tell(task, { kind, error: `${own}; the server refused the report: ${message}`, details: outcome.details });
+        return await this.tell(attempt, { kind, error: `${own}; the server refused the report: ${message}`, details: outcome.details });
       } catch (error) {
         // The message or the stack itself can be the reason.
         if (!isAboutContent(CodeqError.from(error))) throw error;
       }
     }
-    return this.tell(task, { kind, error: message });
+    return this.tell(attempt, { kind, error: message });
   }
 
   #enqueue(report: Report): void {
@@ -104,7 +113,7 @@ export class Reports {
     let failure: CodeqError | undefined;
     try {
       const body = `{"results":[${batch.map((report) => report.json).join(",")}]}`;
-      const call = post("/v1/codeq/tasks/batch/results", body, { retryMs: RETRY_MS, isPatient: true, isNoSpaceFinal: true });
+      const call = post("/v1/codeq/tasks/batch/results", body, { retryMs: RETRY_MS, isPatient: true, endsWithoutCapacity: true });
       const called = await this.#calls.call<{ results: Item[] }>(call);
       items = called.body.results;
       isMaybeDone = called.isMaybeDone;
@@ -114,7 +123,7 @@ export class Reports {
     }
     for (const report of batch) report.isMaybeDone ||= isMaybeDone;
     // One outcome must not fail the others. The server may also accept only smaller batches.
-    if (batch.length > 1 && failure && (isAboutContent(failure) || failure.status === NO_SPACE)) {
+    if (batch.length > 1 && failure && (isAboutContent(failure) || lacksCapacity(failure))) {
       const half = Math.ceil(batch.length / 2);
       await Promise.all([this.#tellAll(batch.slice(0, half)), this.#tellAll(batch.slice(half))]);
       return;
@@ -127,10 +136,10 @@ export class Reports {
       }
       report.isMaybeDone ||= item?.definite === false;
       // The call has repeated the other failures of the whole request.
-      const problem = failure?.status === NO_SPACE ? failure.toProblem() : item;
-      if (problem && !isFinal(problem) && this.#repeat(report, problem)) continue;
+      if (item && !lacksCapacity(item) && !isFinal(item) && this.#repeat(report, item)) continue;
       const error = failure ?? (item ? CodeqError.of(item) : new CodeqError("unavailable", "the answer lacks the result"));
-      if (report.isMaybeDone && isLeaseLost(error)) await this.#check(report, error);
+      if (lacksCapacity(error)) void this.#awaitCapacity(report, error);
+      else if (report.isMaybeDone && isLeaseLost(error)) await this.#check(report, error);
       else report.reject(error);
     }
   }
@@ -140,14 +149,23 @@ export class Reports {
     report.tries += 1;
     const wait = itemPauseMs(problem, report.tries);
     if (performance.now() - report.begun + wait >= RETRY_MS) return false;
-    if (problem.status === NO_SPACE && !report.isWarned) {
-      report.isWarned = true;
-      const text = `the report of task ${report.task} is repeated for up to ${RETRY_MS / 1000} s`;
-      process.emitWarning(`${text}: ${CodeqError.of(problem).message}`, "CodeqWarning");
-    }
     if (wait > 0) void this.#calls.pause(wait).then(() => { this.#enqueue(report); });
     else this.#enqueue(report);
     return true;
+  }
+
+  /** Reports again after a pause, unless the attempt must end. Other reports pass meanwhile. */
+  async #awaitCapacity(report: Report, refusal: CodeqError): Promise<void> {
+    report.refusals += 1;
+    if (report.refusals === 1) {
+      process.emitWarning(`the report of task ${report.task} is repeated until the server has space: ${refusal.message}`, "CodeqWarning");
+    }
+    if (await report.attempt.capacity.pause(refusal, report.refusals)) {
+      report.begun = performance.now();
+      this.#enqueue(report);
+    } else {
+      report.reject(refusal);
+    }
   }
 
   /** Handles a refusal that may be caused by an earlier attempt to report the same outcome: checks what the task shows. */

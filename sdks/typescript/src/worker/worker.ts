@@ -10,16 +10,17 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { type Calls, post } from "../calls.js";
 import { checkNumber } from "../checks.js";
-import { CodeqError } from "../errors.js";
+import { CodeqError, describe } from "../errors.js";
 import type { Handler, Job } from "../handlers.js";
 import { HttpEndpoint } from "../http/server.js";
 import { claimHeaders } from "../identity.js";
 import { ISOLATED } from "../isolation/mark.js";
 import { aroundHandler, type Middleware } from "../middleware.js";
-import { pauseMs } from "../repeat.js";
+import { lacksCapacity, pauseMs } from "../repeat.js";
 import { type TaskRecord, taskPath } from "../task.js";
 import { within } from "../time.js";
 import { Attempt, RELEASE, type Shared, type Verdict } from "./attempt.js";
+import { RELEASE_DELAY_MS } from "./capacity.js";
 import { Claims } from "./claims.js";
 import { Declarer } from "./declarer.js";
 import { type CompletedEvent, notify, type WorkerEvent } from "./events.js";
@@ -213,8 +214,9 @@ export class Worker {
   async #settle(attempt: Attempt, verdict: Verdict): Promise<void> {
     const { job } = attempt;
     try {
-      if (verdict.kind === "outcome") await this.#report(attempt, verdict.outcome, verdict.value);
+      if (verdict.kind === "outcome") await this.#reportOrRelease(attempt, verdict.outcome, verdict.value);
       else if (verdict.kind === "release") await this.#release(attempt, verdict.delayMs);
+      else if (verdict.kind === "no-capacity") await this.#releaseForCapacity(attempt, verdict.error);
       else this.#lost(job, verdict.error);
     } catch (error) {
       // The error of the handler would otherwise appear nowhere.
@@ -223,18 +225,34 @@ export class Worker {
     }
   }
 
+  async #reportOrRelease(attempt: Attempt, outcome: Outcome, value: unknown): Promise<void> {
+    try {
+      await this.#report(attempt, outcome, value);
+    } catch (error) {
+      if (!(error instanceof CodeqError) || !lacksCapacity(error)) throw error;
+      await this.#releaseForCapacity(attempt, error);
+    }
+  }
+
+  #releaseForCapacity(attempt: Attempt, refusal: unknown): Promise<void> {
+    const text = `task ${attempt.task.id} is released, because the server has no capacity; the attempt does not count`;
+    process.emitWarning(`${text}: ${describe(refusal)}`, "CodeqWarning");
+    return this.#release(attempt, RELEASE_DELAY_MS);
+  }
+
   /**
    * Reports an outcome. If the server refuses it, for example because the result is too large, reports the refusal as the error of the
    * attempt. Otherwise the task would be repeated after its lease and refused again.
    */
-  async #report({ task, job }: Attempt, outcome: Outcome, value: unknown): Promise<void> {
+  async #report(attempt: Attempt, outcome: Outcome, value: unknown): Promise<void> {
+    const { job } = attempt;
     let settled: Settled;
     try {
-      settled = await this.#reports.tell(task, outcome);
+      settled = await this.#reports.tell(attempt, outcome);
     } catch (refusal) {
-      if (!(refusal instanceof CodeqError) || refusal.status === undefined || isLeaseLost(refusal)) throw refusal;
+      if (!(refusal instanceof CodeqError) || refusal.status === undefined || isLeaseLost(refusal) || lacksCapacity(refusal)) throw refusal;
       const error = outcome.kind === "completed" ? refusal : withCause(refusal, value);
-      this.#failed(job, error, await this.#reports.tellRefusal(task, outcome, refusal));
+      this.#failed(job, error, await this.#reports.tellRefusal(attempt, outcome, refusal));
       return;
     }
     if (outcome.kind !== "completed") {
@@ -277,7 +295,10 @@ export class Worker {
     await within(Promise.race([idle, hurried]), this.#settings.graceMs);
     for (const attempt of this.#attempts.values()) attempt.interrupt("stopping");
     await within(idle, this.#settings.stopMs);
-    for (const attempt of this.#attempts.values()) attempt.end(RELEASE);
+    for (const attempt of this.#attempts.values()) {
+      attempt.end(RELEASE);
+      attempt.capacity.stop();
+    }
     await within(idle, Math.max(this.#settings.stopMs, LAST_REPORTS_MS));
   }
 
