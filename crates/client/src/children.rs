@@ -8,9 +8,10 @@ use serde::Serialize;
 
 use crate::batches::{Batch, BatchTask, NewBatch, in_parts, traced};
 use crate::client::Client;
+use crate::connection::Answer;
 use crate::error::Error;
 use crate::repeat::Repeat;
-use crate::request::{body, path_segment};
+use crate::request::{Call, body, path_segment};
 
 /// Tasks or a child batch that a running task adds to its batch, with [`Job::add`](crate::Job::add).
 ///
@@ -63,6 +64,17 @@ impl Client {
     /// See [`Error`]. `not_in_batch` if the task has no batch, `batch_sealed` if that is cancelled, `lease_lost` or
     /// `not_in_progress` if the lease has ended.
     pub async fn add_children(&self, id: &str, token: &str, children: Children) -> Result<String, Error> {
+        self.add_children_with(id, token, children, |call| async move { self.call(&call).await.outcome }).await
+    }
+
+    /// Passes each request to `send`.
+    pub(crate) async fn add_children_with<F: Future<Output = Result<Answer, Error>>>(
+        &self,
+        id: &str,
+        token: &str,
+        children: Children,
+        send: impl Fn(Call) -> F,
+    ) -> Result<String, Error> {
         let mut requests = match children.content {
             Content::Tasks(tasks) => {
                 // The server compares the tasks of a request that has a key only if one of them has a key too.
@@ -82,16 +94,20 @@ impl Client {
         for (number, content) in requests.iter().enumerate() {
             let key =
                 children.key.as_ref().map(|key| if number == 0 { key.clone() } else { format!("{key}#{number}") });
-            batch_id = self.send_children(id, &Request { lease_token: token, key, batch_key, content }).await?;
+            let call = self.children_call(id, &Request { lease_token: token, key, batch_key, content })?;
+            batch_id = self.read_children(&send(call).await?)?;
         }
         Ok(batch_id)
     }
 
-    async fn send_children(&self, id: &str, request: &Request<'_>) -> Result<String, Error> {
+    fn children_call(&self, id: &str, request: &Request<'_>) -> Result<Call, Error> {
         let (Content::Tasks(tasks) | Content::Batch(NewBatch { tasks, .. })) = request.content;
         let call =
             self.post(&format!("/v1/codeq/tasks/{}/children", path_segment(id)), body(request), Repeat::Always)?;
-        let answer = self.call(&traced(call, tasks)).await.outcome?;
+        Ok(traced(call, tasks))
+    }
+
+    fn read_children(&self, answer: &Answer) -> Result<String, Error> {
         // Version 0.4 does not know the member, which the program has not set. It still keeps equal requests apart.
         answer.warnings().iter().filter(|warning| warning.field != "occurrence").for_each(&*self.shared.on_warning.0);
         Ok(answer.json::<Batch>()?.batch_id)

@@ -183,7 +183,14 @@ impl Client {
         request = request.header("codeq-payload", "json");
         let mut request = request.body(body).map_err(|why| Error::unusable(&format!("invalid path {path:?}"), why))?;
         self.shared.servers.identify(request.headers_mut());
-        Ok(Call { request, repeat, wait: Duration::ZERO, patience: None, begun: Instant::now() })
+        Ok(Call {
+            request,
+            repeat,
+            wait: Duration::ZERO,
+            patience: None,
+            begun: Instant::now(),
+            ends_without_capacity: false,
+        })
     }
 
     /// Sends the request and retries it until a server answers, the error is final or the time limit is reached.
@@ -234,7 +241,9 @@ impl Client {
                 RetryDecision::Elsewhere => tries >= servers && !maybe_done,
                 RetryDecision::Again(_) => false,
             };
-            if let (true, AttemptError::Problem(problem)) = (is_refused, &failure) {
+            if let AttemptError::Problem(problem) = &failure
+                && (is_refused || call.ends_without_capacity && problem.lacks_capacity())
+            {
                 return CallResult { outcome: Err(Error::Refused(problem.clone())), maybe_done };
             }
             maybe_done |= !definite;

@@ -60,6 +60,11 @@ impl Error {
         }
     }
 
+    /// Returns the refusal of a call that ends without capacity, if that is the reason.
+    pub(crate) fn lack_of_capacity(&self) -> Option<&Problem> {
+        self.problem().filter(|problem| problem.lacks_capacity())
+    }
+
     /// The error for a call that no server answered.
     pub(crate) fn unanswered(why: impl fmt::Display) -> Error {
         Error::Unavailable(format!("no server answers: {why}"))
@@ -141,6 +146,11 @@ impl Problem {
     /// become smaller instead.
     pub(crate) fn is_local(&self) -> bool {
         self.is_final() && (self.status < 400 || self.code == UNEXPECTED_RESPONSE && self.status != 413)
+    }
+
+    /// Whether the server refuses the request until other tasks have ended or were deleted.
+    pub(crate) fn lacks_capacity(&self) -> bool {
+        [Code::NoSpace, Code::QuotaExceeded, Code::QueueFull].iter().any(|code| self.code == code.name())
     }
 
     /// The description of the error.

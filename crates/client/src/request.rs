@@ -37,6 +37,8 @@ pub(crate) struct Call {
     pub(crate) patience: Option<Duration>,
     /// The time from which the patience counts.
     pub(crate) begun: Instant,
+    /// Whether a lack of capacity ends the call with [`Error::Refused`], because the caller retries it.
+    pub(crate) ends_without_capacity: bool,
 }
 
 /// The result of a call.

@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::outcome::{Extended, Outcome, Report, ReportAck, Settled};
 use crate::profile::describe_worker;
 use crate::repeat::Repeat;
-use crate::request::{CallResult, USER_AGENT_NAME, body, path_segment};
+use crate::request::{Call, CallResult, USER_AGENT_NAME, body, path_segment};
 use crate::routes::optional;
 use crate::task::{Finished, Task, seconds};
 
@@ -151,6 +151,10 @@ impl Client {
     /// See [`Error`]. `state_too_large` beyond 64 KiB for the task, `lease_lost` or `not_in_progress` if the lease has
     /// ended.
     pub async fn save(&self, id: &str, token: &str, name: &str, value: &RawValue) -> Result<(), Error> {
+        self.call(&self.save_call(id, token, name, value)?).await.outcome.map(|_| ())
+    }
+
+    pub(crate) fn save_call(&self, id: &str, token: &str, name: &str, value: &RawValue) -> Result<Call, Error> {
         #[derive(Serialize)]
         #[serde(rename_all = "camelCase")]
         struct Save<'a> {
@@ -158,8 +162,7 @@ impl Client {
             state: BTreeMap<&'a str, &'a RawValue>,
         }
         let save = Save { lease_token: token, state: BTreeMap::from([(name, value)]) };
-        let call = self.post(&format!("/v1/codeq/tasks/{}/save", path_segment(id)), body(&save), Repeat::Always)?;
-        self.call(&call).await.outcome.map(|_| ())
+        self.post(&format!("/v1/codeq/tasks/{}/save", path_segment(id)), body(&save), Repeat::Always)
     }
 
     /// Records the progress of an attempt, which clients see in the task, and extends its lease by the setting of the

@@ -21,7 +21,7 @@ use crate::worker::leases::Hold;
 use crate::worker::settle::{settle, settle_all, with_time_limit};
 use crate::worker::state::{Many, Phase, QueueHandler, WorkerState};
 use crate::worker::stop::Stop;
-use crate::worker::{logs, panics};
+use crate::worker::{capacity, logs, panics};
 
 /// Time that a handler may continue after its lease was lost. Then the worker drops it at its next await point.
 const LEASE_LOSS_GRACE: Duration = Duration::from_secs(5);
@@ -61,7 +61,7 @@ async fn run_one(state: Arc<WorkerState>, hold: Hold) {
         // The worker did not ask for this queue.
         _ => Verdict::Release,
     };
-    let verdict = with_time_limit(&job, verdict);
+    let verdict = capacity::release_instead(&job, std::slice::from_ref(&job), with_time_limit(&job, verdict));
     logs::finish(&state, std::slice::from_ref(&job)).await;
     let is_given_back = matches!(verdict, Verdict::Release);
     settle(&state, job, verdict).await;
@@ -78,7 +78,8 @@ async fn run_many(state: Arc<WorkerState>, many: Arc<Many>, gathering: Gathering
     let jobs: Vec<Job> = holds.iter().flat_map(|hold| hold.group.jobs()).collect();
     let ended = supervise(&state, &jobs, || (many.handler)(&jobs)).await;
     let verdicts = ended.unwrap_or_else(|instead| vec![instead; jobs.len()]);
-    let verdicts: Vec<_> = jobs.iter().zip(verdicts).map(|(job, verdict)| with_time_limit(job, verdict)).collect();
+    let decide = |(job, verdict)| capacity::release_instead(job, &jobs, with_time_limit(job, verdict));
+    let verdicts: Vec<_> = jobs.iter().zip(verdicts).map(decide).collect();
     logs::finish(&state, &jobs).await;
     let is_given_back = verdicts.iter().all(|verdict| matches!(verdict, Verdict::Release));
     settle_all(&state, jobs, verdicts).await;

@@ -17,6 +17,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::lock::lock;
 use crate::task::{Task, rfc3339};
+use crate::worker::capacity;
 use crate::worker::lease::Lease;
 use crate::worker::log_buffer::LogBuffer;
 use crate::worker::stop::{Signal, Stop};
@@ -150,9 +151,11 @@ impl Job {
     /// that has the tasks.
     ///
     /// # Errors
-    /// See [`Client::add_children`].
+    /// See [`Client::add_children`]. If the handler returns the error for a lack of capacity, the worker releases the
+    /// task, and the attempt does not count.
     pub async fn add(&self, children: Children) -> Result<String, Error> {
-        self.client().add_children(&self.task().id, &self.task().lease_token, children).await
+        let Task { id, lease_token, .. } = self.task();
+        self.client().add_children_with(id, lease_token, children, |call| capacity::call(self, call)).await
     }
 
     /// Returns the tasks on which this one depends, or for the callback task `died` the one that has failed. Reads the

@@ -32,6 +32,7 @@
 //! begins a shutdown.
 
 mod attempt;
+mod capacity;
 mod claim;
 mod event;
 mod failure;

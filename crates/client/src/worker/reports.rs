@@ -44,6 +44,7 @@ pub(super) struct Reported {
     pub(super) job: Job,
     pub(super) ending: Ending,
     pub(super) answer: Result<ReportAck, Error>,
+    maybe_done: bool,
 }
 
 /// The receiver of an answer.
@@ -86,6 +87,13 @@ impl Reports {
     pub(super) async fn send(&self, job: Job, ending: Ending) -> Option<Reported> {
         let (waiter, reported) = oneshot::channel();
         self.push(job, ending, Waiter::One(waiter));
+        reported.await.ok()
+    }
+
+    /// Does the same for an outcome that the server has refused.
+    pub(super) async fn send_again(&self, Reported { job, ending, maybe_done, .. }: Reported) -> Option<Reported> {
+        let (waiter, reported) = oneshot::channel();
+        self.0.send(PendingReport { job, ending, maybe_done, waiter: Waiter::One(waiter) }).ok()?;
         reported.await.ok()
     }
 
@@ -160,12 +168,14 @@ async fn send_over_stream(
                     pending.done(Ok(ack));
                     None
                 }
-                Err(NoReply { maybe_done }) => Some(PendingReport { maybe_done, ..pending }),
+                Err(NoReply { maybe_done }) => {
+                    Some(PendingReport { maybe_done: maybe_done || pending.maybe_done, ..pending })
+                }
             };
             batch.into_iter().zip(answers).filter_map(settle).collect()
         }
         Err(unanswered) => {
-            batch.iter_mut().for_each(|pending| pending.maybe_done = unanswered.maybe_done);
+            batch.iter_mut().for_each(|pending| pending.maybe_done |= unanswered.maybe_done);
             batch
         }
     }
@@ -184,6 +194,7 @@ async fn send_over_http(client: &Client, mut reports: Vec<PendingReport>) {
             match answer {
                 ReportStatus::Settled(ack) => each.done(Ok(ack)),
                 ReportStatus::Refused(error, maybe_done) if maybe_done || each.maybe_done => {
+                    each.maybe_done = true;
                     let settled = client.settle(&each.report(), error).await;
                     each.done(settled.map(|settled| ReportAck { settled, delay_ms: 0 }));
                 }
@@ -230,6 +241,8 @@ async fn send_once(client: &Client, reports: &[PendingReport], patience: Duratio
         Err(error) => return all(&error, false),
     };
     call.patience = Some(patience);
+    // A sender that waited for capacity would delay the outcomes that the server accepts.
+    call.ends_without_capacity = true;
     let CallResult { outcome, maybe_done } = client.call(&call).await;
     let answers = match outcome.and_then(|answer| answer.json::<BatchResponse>()) {
         Ok(answers) if answers.results.len() == reports.len() => answers,
@@ -237,7 +250,10 @@ async fn send_once(client: &Client, reports: &[PendingReport], patience: Duratio
         // The server may accept fewer or smaller reports in a call. Split the batch, so that one report does not fail
         // the others.
         Err(error)
-            if reports.len() > 1 && error.problem().is_some_and(|problem| matches!(problem.status, 400 | 413)) =>
+            if reports.len() > 1
+                && error
+                    .problem()
+                    .is_some_and(|problem| matches!(problem.status, 400 | 413) || problem.lacks_capacity()) =>
         {
             let (first, second) = reports.split_at(reports.len() / 2);
             let mut answers = Box::pin(send_once(client, first, patience)).await;
@@ -252,7 +268,9 @@ async fn send_once(client: &Client, reports: &[PendingReport], patience: Duratio
     };
     let item = |item: BatchItem| match item.result {
         Some(ack) => ReportStatus::Settled(ack),
-        None if item.problem.is_final() => ReportStatus::Refused(Error::Refused(Box::new(item.problem)), maybe_done),
+        None if item.problem.is_final() || item.problem.lacks_capacity() => {
+            ReportStatus::Refused(Error::Refused(Box::new(item.problem)), maybe_done)
+        }
         None if item.problem.definite => ReportStatus::Retry { maybe_done, error: Error::unavailable(&item.problem) },
         None => ReportStatus::Retry { maybe_done: true, error: Error::Unknown(item.problem.to_string()) },
     };
@@ -266,7 +284,7 @@ impl PendingReport {
     }
 
     fn done(self, answer: Result<ReportAck, Error>) {
-        let reported = Reported { job: self.job, ending: self.ending, answer };
+        let reported = Reported { job: self.job, ending: self.ending, answer, maybe_done: self.maybe_done };
         match self.waiter {
             // The receiver is gone if the runtime is shutting down.
             Waiter::One(waiter) => drop(waiter.send(reported)),

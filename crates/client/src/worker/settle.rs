@@ -6,18 +6,20 @@ use std::time::Duration;
 use api::Code;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tracing::warn;
 
 use crate::artifact::NewArtifact;
 use crate::error::Error;
 use crate::lock::lock;
 use crate::outcome::{Ending, Outcome, Settled};
 use crate::task::Task;
+use crate::worker::capacity;
 use crate::worker::event::{AfterFailure, WorkerEvent};
 use crate::worker::failure::Verdict;
 use crate::worker::job::Job;
 use crate::worker::leases::is_lost;
 use crate::worker::reports::Reported;
-use crate::worker::state::{WorkerState, count};
+use crate::worker::state::{Phase, WorkerState, count};
 
 /// Limit for the artifacts of a result in a request, in bytes. With the largest result, they stay below the server's
 /// default limit for a request. A server may close the connection of a larger one before its response arrives.
@@ -108,10 +110,39 @@ async fn release(state: &WorkerState, task: &Task, delay: Duration) {
     }
 }
 
+/// Retries a report while the server has no capacity for it. Releases the task before its lease or the worker ends.
+/// Returns `None` if nothing remains to be done.
+async fn wait_for_capacity(state: &WorkerState, mut reported: Reported) -> Option<Reported> {
+    let mut tries = 0;
+    while let Some(problem) = reported.answer.as_ref().err().and_then(Error::lack_of_capacity) {
+        let job = &reported.job;
+        tries += 1;
+        if tries == 1 {
+            let task = &job.task().id;
+            warn!(name: "worker.outcome_waits", %task, error = %problem, "an outcome waits for capacity");
+        }
+        let may_retry = tokio::select! {
+            has_waited = capacity::wait(job, capacity::pause(problem, tries)) => has_waited,
+            () = state.reaches(Phase::Dropping) => false,
+        };
+        if !may_retry {
+            capacity::log_release(job, &problem.to_string());
+            release(state, job.task(), capacity::RELEASE_DELAY).await;
+            return None;
+        }
+        reported = state.reports.send_again(reported).await?;
+    }
+    Some(reported)
+}
+
 /// Handles a report that has not completed its task. If the server has refused it, for example because the result is
 /// too large, reports the refusal as the error of the attempt. Otherwise the task would be repeated after its lease and
 /// refused again.
-async fn conclude(state: &WorkerState, mut reported: Reported) {
+async fn conclude(state: &WorkerState, reported: Reported) {
+    let Some(mut reported) = wait_for_capacity(state, reported).await else { return };
+    if reported.is_completed() {
+        return count(&state.counts.completed);
+    }
     if let Some(problem) = reported.answer.as_ref().err().filter(|error| !is_lost(error)).and_then(Error::problem) {
         let cause = reported.ending.outcome.error().map(|cause| format!("; the attempt had failed: {cause}"));
         // The size of the error may be the reason for the refusal.
@@ -125,9 +156,10 @@ async fn conclude(state: &WorkerState, mut reported: Reported) {
             Outcome::Failed(error)
         };
         let Some(again) = state.reports.send(reported.job, Ending { detail, ..instead.into() }).await else { return };
+        let Some(again) = wait_for_capacity(state, again).await else { return };
         reported = again;
     }
-    let Reported { job, ending, answer } = reported;
+    let Reported { job, ending, answer, .. } = reported;
     let next = match answer.map(|ack| (ack.settled, ack.delay())) {
         Ok((Settled::Requeued, delay)) => AfterFailure::Retry(delay),
         Ok((Settled::Dead, _)) => AfterFailure::Dead,

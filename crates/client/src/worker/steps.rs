@@ -7,6 +7,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::error::Error;
 use crate::lock::lock;
+use crate::worker::capacity;
 use crate::worker::failure::Failure;
 use crate::worker::job::{Job, Saved};
 
@@ -77,8 +78,9 @@ impl Job {
     async fn store(&self, name: &str, value: Box<RawValue>) -> Result<(), Failure> {
         // A read that ended after the write could otherwise lack the value.
         self.with_saved(|_| ()).await?;
-        match self.client().save(&self.task().id, &self.task().lease_token, name, &value).await {
-            Ok(()) => Ok(self.with_saved(|saved| drop(saved.values.insert(name.into(), value))).await?),
+        let call = self.client().save_call(&self.task().id, &self.task().lease_token, name, &value)?;
+        match capacity::call(self, call).await {
+            Ok(_) => Ok(self.with_saved(|saved| drop(saved.values.insert(name.into(), value))).await?),
             Err(error) if error.is(Code::StateTooLarge) || error.is(Code::InvalidField) => {
                 Err(Failure::from(error).without_retry())
             }

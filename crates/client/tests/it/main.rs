@@ -2,6 +2,7 @@
 
 mod between;
 mod calls;
+mod capacity;
 mod encrypted;
 mod failures;
 mod features;
