@@ -18,6 +18,7 @@ from harness import (
     expect_equal,
     expect_timely,
     problem,
+    request,
 )
 
 from .catalog import scenario
@@ -161,6 +162,36 @@ def no_space(run: Run) -> None:
     reply = subject.reply(subject.send("create", queue=run.queue, payload={}, timeoutMs=600_000))
     expect_equal((reply.get("code"), reply.get("definite")), ("no_space", True), "reply after the timeout")
     expect_equal(len(seen), 4, "refused requests")
+
+
+@scenario
+def no_capacity(run: Run) -> None:
+    """Repeats a refused result, and releases its task before the time limit of the task or of its queue."""
+    limited = f"{run.queue}-limited"
+    policy = {"maxRunSeconds": 10, "priorityTiers": [0], "maxAttempts": MANY_ATTEMPTS, "deadLetterTopicRef": f"{limited}-dead"}
+    status, answer = request(run.server.url, "PUT", f"/v1/codeq/admin/topics/{limited}", policy)
+    expect(status < 300, f"the policy is refused: {answer}")
+    refusals = [problem(507, "no_space", 1), problem(429, "quota_exceeded", 1), problem(429, "queue_full", 3_600)]
+    refused, released = Counter[str](), set[str]()
+
+    def treat(call: Call) -> Treatment:
+        if "/abandon" in call.path:
+            released.add(call.path.split("/")[-2])
+        waiting = {each["taskId"] for each in json.loads(call.body)["results"]} - released if call.is_report() else set()
+        refused.update(waiting)
+        # The last pause would outlast the time limit.
+        return refusals[min(max(refused[task] for task in waiting) // 2, 2)] if waiting else PASS
+
+    subject = run.subject(run.proxy(run.server, treat).url)
+    subject.ask("work", queues=[run.queue, limited], slots=4, leaseMs=8_000)
+    tasks = [
+        subject.create(run.queue, returns({"kept": True}), maxAttempts=MANY_ATTEMPTS, attemptTimeoutMs=10_000),
+        subject.create(limited, returns({"kept": True}), maxAttempts=MANY_ATTEMPTS),
+    ]
+    for task in tasks:
+        expect_equal(completed(subject, task), {"kept": True}, "result")
+        expect_timely(refused[task] >= 4, "the subject did not repeat the result")
+        expect_timely(run.server.task(task)["attempts"] == 1, "the lack of capacity has cost an attempt")
 
 
 @scenario
