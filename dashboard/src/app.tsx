@@ -100,6 +100,7 @@ const WORK: readonly PageEntry[] = [
     key: "h",
     load: async () => (await import("./pages/webhooks")).Webhooks,
   },
+  { name: "usage", title: "Usage", icon: "usage", key: "u", load: async () => (await import("./pages/usage")).Usage },
 ];
 const CLUSTER: readonly PageEntry[] = [
   {
@@ -198,7 +199,7 @@ function Shell(): JSX.Element {
 
 /** The API has lists of all tenants for these pages. The list of tasks also finds the tenant of one task. */
 const showsAllTenants = (name: string, rest: readonly string[]): boolean =>
-  name === "tasks" || name === "dead" || (name === "queues" && rest.length === 0);
+  ["tasks", "dead", "usage"].includes(name) || (name === "queues" && rest.length === 0);
 
 /** Loaded pages, so that a second visit does not wait. */
 const loaded = new Map<string, ComponentType<PageProps>>();

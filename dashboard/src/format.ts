@@ -154,6 +154,10 @@ const LIMITS: Record<string, string> = {
   maxPending: "the queue is full",
   maxTasks: "the tenant has reached its quota of tasks",
   maxBytes: "the tenant has reached its quota of bytes",
+  storageQuota: "the tenant has reached its quota of storage",
+  maxLiveTasks: "the server has reached its limit of live tasks",
+  memory: "the server is almost full",
+  disk: "the server is almost full",
 };
 
 /** Why a task waits for room. */

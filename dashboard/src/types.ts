@@ -153,6 +153,11 @@ export interface components {
       called: components["schemas"]["BatchCallback"][];
       /** @description Whether the batch was cancelled. */
       cancelled: boolean;
+      /**
+       * @description Why its running tasks cannot add children now. Only the read of one batch has this field.
+       * @enum {string}
+       */
+      childrenRefused?: "memory" | "disk" | "storageQuota" | "maxLiveTasks";
       /** @description Its tasks by state. A child batch counts as one task. */
       counts: components["schemas"]["BatchCounts"];
       /**
@@ -669,6 +674,13 @@ export interface components {
       tasks: components["schemas"]["Task"][];
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description Values and members to delete by their age. */
+    CleanUpValues: {
+      /** @description `nextCursor` of the previous response. The age counts from the first request. */
+      cursor?: string | null;
+      /** @description They were written at least this long ago. Those from before version 0.6 have no age; only 0 selects them. */
+      olderThanSeconds: number;
     };
     /** @description The result of a deletion of ended tasks. */
     CleanedUp: {
@@ -1878,6 +1890,19 @@ export interface components {
       votedFor?: string | null;
       /** @description Whether this node is a voter. */
       voter: boolean;
+    };
+    /** @description The measured memory and disk of a node. */
+    NodeUsage: {
+      /** @description The free space of its disk. Absent without a data directory. */
+      diskFreeBytes?: number;
+      /** @description The size of its disk. */
+      diskTotalBytes?: number;
+      /** @description Its memory budget. */
+      memoryBudgetBytes?: number;
+      /** @description The memory of its process. Absent without a budget. */
+      memoryUsedBytes?: number;
+      /** @description Its name. */
+      name: string;
     };
     /** @description An empty body. */
     Nothing: Record<string, unknown>;
@@ -3550,6 +3575,22 @@ export interface components {
       /** @description The tenant. */
       tenantId: string;
     };
+    /** @description What one tenant takes. */
+    TenantUsage: {
+      /** @description The disk space of all rows. */
+      diskBytes: number;
+      /** @description The memory of all rows. */
+      memoryBytes: number;
+      /**
+       * @description What a full server refuses it now: `newWork`, or with `growth` also what its leased tasks add.
+       * @enum {string}
+       */
+      refused?: "newWork" | "growth";
+      /** @description By kind and queue, the largest first. */
+      rows: components["schemas"]["UsageRow"][];
+      /** @description Its name. Empty for a tenant that has only values from before version 0.6. */
+      tenantId: string;
+    };
     /** @description The cluster's time was reset. */
     TimeReset: {
       /** @description Always true. */
@@ -3810,12 +3851,48 @@ export interface components {
       /** @description The zone of the new leader. Instead of `to`. */
       zone?: string | null;
     };
+    /** @description Estimates of what the tenants take of the node that answers, including what their tasks have reserved. */
+    UsageReport: {
+      /** @description The node, if the token may view the cluster. */
+      node?: components["schemas"]["NodeUsage"];
+      /** @description The number of additional tenants. */
+      omittedTenants: number;
+      /** @description The tenant of the request if it stores anything, or with the tenant `*` the largest 1,000. The largest first. */
+      tenants: components["schemas"]["TenantUsage"][];
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description What a tenant has of one kind of data. */
+    UsageRow: {
+      /** @description The queue, for `tasks` and `policies`. Beyond 100 such rows, the smallest are added to a row without a queue. */
+      command?: string;
+      /** @description Its disk space. */
+      diskBytes: number;
+      /**
+       * @description The kind.
+       * @enum {string}
+       */
+      kind: "tasks" | "results" | "deadLetters" | "keys" | "batches" | "values" | "schedules" | "policies" | "webhooks";
+      /** @description Its memory. */
+      memoryBytes: number;
+    };
     /** @description The outcome of a write. */
     ValueWritten: {
       /** @description Whether the value or the member did not exist. */
       created: boolean;
       /** @description The sum of the set directly after the member has got its weight, so the same for a repeat. Expired members still count. */
       sum: number;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description The result of one step of a deletion of values. */
+    ValuesCleanedUp: {
+      /** @description The number of deleted values and members. */
+      deleted: number;
+      /** @description The number of those that were kept because they have no age. */
+      kept: number;
+      /** @description The `cursor` of the next request. The last response has none. */
+      nextCursor?: string;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
@@ -4000,6 +4077,7 @@ export type Children = components["schemas"]["Children"];
 export type Claim = components["schemas"]["Claim"];
 export type ClaimBatch = components["schemas"]["ClaimBatch"];
 export type ClaimedTasks = components["schemas"]["ClaimedTasks"];
+export type CleanUpValues = components["schemas"]["CleanUpValues"];
 export type CleanedUp = components["schemas"]["CleanedUp"];
 export type Cleanup = components["schemas"]["Cleanup"];
 export type ClusterEvent = components["schemas"]["ClusterEvent"];
@@ -4070,6 +4148,7 @@ export type NewTasks = components["schemas"]["NewTasks"];
 export type NextRun = components["schemas"]["NextRun"];
 export type NodeAddresses = components["schemas"]["NodeAddresses"];
 export type NodeStatus = components["schemas"]["NodeStatus"];
+export type NodeUsage = components["schemas"]["NodeUsage"];
 export type Nothing = components["schemas"]["Nothing"];
 export type OpenApi = components["schemas"]["OpenApi"];
 export type Operation = components["schemas"]["Operation"];
@@ -4169,6 +4248,7 @@ export type TenantLimits = components["schemas"]["TenantLimits"];
 export type TenantList = components["schemas"]["TenantList"];
 export type TenantQuota = components["schemas"]["TenantQuota"];
 export type TenantTasks = components["schemas"]["TenantTasks"];
+export type TenantUsage = components["schemas"]["TenantUsage"];
 export type TimeReset = components["schemas"]["TimeReset"];
 export type Timeline = components["schemas"]["Timeline"];
 export type TokenExplanation = components["schemas"]["TokenExplanation"];
@@ -4182,7 +4262,10 @@ export type TopicPage = components["schemas"]["TopicPage"];
 export type TopicPolicy = components["schemas"]["TopicPolicy"];
 export type TopicRetention = components["schemas"]["TopicRetention"];
 export type TransferRequest = components["schemas"]["TransferRequest"];
+export type UsageReport = components["schemas"]["UsageReport"];
+export type UsageRow = components["schemas"]["UsageRow"];
 export type ValueWritten = components["schemas"]["ValueWritten"];
+export type ValuesCleanedUp = components["schemas"]["ValuesCleanedUp"];
 export type Vote = components["schemas"]["Vote"];
 export type Waiting = components["schemas"]["Waiting"];
 export type Warning = components["schemas"]["Warning"];

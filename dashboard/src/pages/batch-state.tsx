@@ -9,7 +9,7 @@ import { MemberBadge } from "./batch-member";
 import { Shares, statesOf } from "./batch-table";
 
 export function BatchState({ batch, members }: { batch: Batch; members: readonly Member[] }): JSX.Element {
-  const { counts, createdAt, finishedAt, heldBy } = batch;
+  const { counts, createdAt, finishedAt, heldBy, childrenRefused } = batch;
   return (
     <>
       <section class="panel story" aria-label="State">
@@ -34,6 +34,13 @@ export function BatchState({ batch, members }: { batch: Batch; members: readonly
               </p>
             ))}
           </div>
+        </div>
+      )}
+      {childrenRefused !== undefined && (
+        <div class="notice warn">
+          <p>
+            Its tasks cannot add children now: {limitText(childrenRefused)}. <a href={to(["usage"])}>Open the usage</a>
+          </p>
         </div>
       )}
       {!isSettled(batch) && <Lost members={members} />}

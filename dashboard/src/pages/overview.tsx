@@ -2,10 +2,11 @@
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
+import { isOperator, permissionFor } from "../access";
 import { capital, count, perSecond, plural, waited } from "../format";
 import { read, request } from "../http";
 import { allows, health, isPaused, me, now } from "../live";
-import { actIn, to } from "../router";
+import { ALL_TENANTS, actIn, to } from "../router";
 import { type Resource, useResource } from "../resource";
 import { samples, useHistory } from "../samples";
 import type { Alarm, Overview as OverviewData, Queue, QueuePage } from "../types";
@@ -46,11 +47,23 @@ export function Overview(): JSX.Element {
   );
 }
 
+/** The alarms about a lack of room, with the order of the usage that shows their cause. */
+const ABOUT_ROOM: Record<string, string> = {
+  "memory-low": "memory",
+  "memory-critical": "memory",
+  "space-low": "disk",
+  "space-critical": "disk",
+  "limit-reached": "",
+};
+
 /** Where the cause of an alarm shows. */
 function cause(alarm: Alarm): { address: string; text: string } {
   if (alarm.command !== undefined) return { address: to(["queues", alarm.command]), text: "Open the queue" };
   if (alarm.kind.startsWith("dead")) return { address: "dead", text: "Open the dead letters" };
   if (alarm.kind === "no-leader") return { address: "elections", text: "Open the elections" };
+  const by = ABOUT_ROOM[alarm.kind];
+  if (by !== undefined && permissionFor("view").allowed)
+    return { address: to(["usage"], { by, tenant: isOperator() ? ALL_TENANTS : undefined }), text: "Open the usage" };
   return { address: "cluster", text: "Open the cluster" };
 }
 

@@ -119,7 +119,7 @@ function Chooser({ hasAll }: { hasAll: boolean }): JSX.Element {
         {hasAll && wanted === "" && (
           <li>
             <a href={inTenant(ALL_TENANTS)}>
-              <b>All tenants</b> <small>queues, tasks and dead letters</small>
+              <b>All tenants</b> <small>queues, tasks, dead letters and usage</small>
             </a>
           </li>
         )}

@@ -69,7 +69,7 @@ export class Cluster {
   private constructor(
     readonly nodes: Node[],
     private readonly folder: string,
-    private readonly start: (name: string) => ChildProcess,
+    private readonly start: (name: string, more: readonly string[]) => ChildProcess,
   ) {}
 
   static async start(options: Options = {}): Promise<Cluster> {
@@ -85,19 +85,20 @@ export class Cluster {
     );
     const members = [...addresses].map(([name, { raft }]) => `${name}=127.0.0.1:${raft}`).join();
     const credentials = options.isOpen === true ? [] : writeTokens(folder);
-    const start = (name: string): ChildProcess => {
+    const start = (name: string, more: readonly string[] = []): ChildProcess => {
       const own = addresses.get(name) ?? { http: 0, raft: 0 };
       const data = join(folder, name);
       mkdirSync(data, { recursive: true });
       const flags = ["--node-id", name, "--data-dir", data, "--http-addr", `127.0.0.1:${own.http}`];
       // The free space of this machine's disk must not matter, and no load balancer needs time to notice a stop.
-      flags.push("--disk-low", "0", "--disk-critical", "0", "--drain-delay", "0", "--queue-backoff-base", "2s");
+      if (!more.includes("--disk-low")) flags.push("--disk-low", "0");
+      flags.push("--disk-critical", "0", "--drain-delay", "0", "--queue-backoff-base", "2s");
       // The reverse proxy of the tests.
       flags.push("--http-trusted-proxies", "127.0.0.1/32");
       // The receivers of the tests.
       flags.push("--webhook-targets", "127.0.0.1/32", "--webhook-max-attempts", "1");
       if (names.length > 1) flags.push("--raft-addr", `127.0.0.1:${own.raft}`, "--initial-cluster", members);
-      flags.push("--log-level", "warn", ...credentials, ...(options.flags ?? []));
+      flags.push("--log-level", "warn", ...credentials, ...(options.flags ?? []), ...more);
       return spawn(BINARY, ["serve", ...flags], {
         stdio: ["ignore", "ignore", process.env.DASHBOARD_LOG === undefined ? "ignore" : "inherit"],
       });
@@ -149,10 +150,11 @@ export class Cluster {
     this.named(name).process.kill("SIGKILL");
   }
 
-  async restart(name: string): Promise<void> {
+  /** Starts an ended node again, with `more` flags. */
+  async restart(name: string, more: readonly string[] = []): Promise<void> {
     const node = this.named(name);
     await ended(node.process);
-    node.process = this.start(name);
+    node.process = this.start(name, more);
     await this.ready(node);
   }
 

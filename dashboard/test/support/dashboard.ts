@@ -145,6 +145,7 @@ export const PAGES = [
   { path: "workers", heading: "Workers" },
   { path: "operations", heading: "Operations" },
   { path: "webhooks", heading: "Webhooks" },
+  { path: "usage", heading: "Usage" },
   { path: "cluster", heading: "Cluster" },
   { path: "elections", heading: "Elections" },
   { path: "settings", heading: "Settings" },
