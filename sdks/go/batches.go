@@ -41,6 +41,8 @@ type Batch struct {
 	Callbacks []BatchCallbackState `json:"callbacks"`
 	// HeldBy contains the queues in which its tasks wait for room.
 	HeldBy []BatchHold `json:"heldBy"`
+	// ChildrenRefused says why its tasks cannot add children now, such as "memory". Lists omit it.
+	ChildrenRefused string `json:"childrenRefused"`
 	// FinalTask is the number of the task whose result is that of the batch, or nil.
 	FinalTask  *int      `json:"finalTask"`
 	FinishedAt time.Time `json:"finishedAt"`

@@ -78,7 +78,7 @@ fn alarms_have_the_kinds_of_the_release() {
     });
     let later = ["data-damaged", "memory-low", "memory-critical"];
     let latest = ["disk-hung", "log-incomplete", "cluster-time", "link-broken", "duty-failed", "output-blocked"];
-    let unreleased = ["node-stalling", "replicas-differ"];
+    let unreleased = ["node-stalling", "replicas-differ", "limit-reached"];
     assert_eq!(Vec::from_iter(cluster::alarm_names()), [&names[..], &later, &latest, &unreleased].concat());
 }
 

@@ -273,7 +273,7 @@ codes! {
     DataDamaged "data_damaged" 503 "data damaged";
     /// The request may have taken effect. Check the state, or repeat the request with the same idempotency key.
     OutcomeUnknown "outcome_unknown" 504 "outcome unknown";
-    /// The limit for live tasks or disk space is reached.
+    /// The memory or the disk is almost full, or a limit of a shard is reached. The detail names the cause.
     NoSpace "no_space" 507 "no space for new tasks";
 }
 

@@ -150,7 +150,7 @@ impl BulkSteps {
         }
         // Reading steps that are then refused would keep the memory full.
         let returns_tasks = plan.kind == BulkKind::DeadRedrive && !plan.dry_run;
-        if returns_tasks && self.shards.admit(Demand::ReturnsTasks).is_err() {
+        if returns_tasks && self.shards.admit(&operation.tenant, Demand::ReturnsTasks).is_err() {
             run.due = Instant::now() + AGAIN;
             return true;
         }

@@ -1,17 +1,19 @@
-//! Keeps the reserves of accepted tasks current, makes the shards conserve while there is pressure, lets them page
+//! Keeps the reserves and the account current, makes the shards conserve while there is pressure, lets them page
 //! when a backlog grows, and gives them the rules of this version once all members have it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::ShardId;
-use cluster::Freshness;
+use cluster::{Freshness, ProgramAlarm};
 use observe::metrics::Metrics;
 use queue::FINE_SLICES_MAX;
 use queue::admission::ShardUsage;
 use queue::version::{V0_5, V0_6};
+use service::error::{LegacyErrorText, rejected};
 use service::shards::Shards;
+use service::usage::Usage;
 use service::{operations, queries};
 
 use crate::runner::Duty;
@@ -19,6 +21,14 @@ use crate::runner::Duty;
 /// Time between two readings of the usage: while it changes, and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time between two readings of the account while nothing seems to change, and at least for each of its items.
+const IDLE_ACCOUNT_INTERVAL: Duration = Duration::from_secs(10);
+const PAUSE_PER_ITEM: Duration = Duration::from_micros(50);
+
+/// A limit raises its alarm when it has been reached for `LIMIT_LASTS`, with no pause as long as `LIMIT_PAUSE`.
+const LIMIT_LASTS: Duration = Duration::from_secs(10);
+const LIMIT_PAUSE: Duration = Duration::from_secs(3);
 
 /// Fewer live tasks cannot fill a node by their retries, so they keep their histories.
 const CONSERVING_TASKS_MIN: u64 = 1_000;
@@ -31,12 +41,26 @@ pub(super) struct PressureWatch {
     has_warned_of_slices: bool,
     /// A member has run version 0.4 or earlier. The files of a node that has joined it do not show that.
     has_met_0_4: bool,
+    /// When the account was read, and the least time until the next reading.
+    account_read: Option<Instant>,
+    account_pause: Duration,
+    /// When a limit was first and last found reached.
+    at_limit: Option<(Instant, Instant)>,
 }
 
 impl PressureWatch {
     pub(super) fn new(shards: Shards, metrics: Arc<Metrics>) -> PressureWatch {
         let usage = shards.all().map(|_| ShardUsage::default()).collect();
-        PressureWatch { usage, shards, metrics, has_warned_of_slices: false, has_met_0_4: false }
+        PressureWatch {
+            usage,
+            shards,
+            metrics,
+            has_warned_of_slices: false,
+            has_met_0_4: false,
+            account_read: None,
+            account_pause: Duration::ZERO,
+            at_limit: None,
+        }
     }
 
     /// Returns whether the usage has changed.
@@ -53,10 +77,10 @@ impl PressureWatch {
                 *usage = read;
             }
         }
-        shards.admission().set_usage(self.usage.clone());
+        shards.admission().set_usage(&self.usage);
         self.metrics.tasks_paged.store(self.usage.iter().map(|usage| usage.paged_tasks).sum(), Relaxed);
         let live_tasks: u64 = self.usage.iter().map(|usage| usage.live_tasks).sum();
-        let conserves = live_tasks >= CONSERVING_TASKS_MIN && shards.admission().pressure().is_some();
+        let conserves = live_tasks >= CONSERVING_TASKS_MIN && shards.admission().scarcity().is_some();
         for shard in shards.led().filter(|shard| self.usage[usize::from(shard.0)].is_conserving != conserves) {
             // The next reading shows whether it has taken effect.
             drop(shards.submit(shard, &operations::conserve(conserves)).await);
@@ -82,12 +106,49 @@ impl PressureWatch {
         }
         self.usage != before
     }
+
+    /// Renews the account: often while it can matter, and less often if it is large.
+    async fn maybe_renew_account(&mut self, has_changed: bool) {
+        let admission = self.shards.admission();
+        let is_urgent = has_changed || admission.scarcity().is_some();
+        let pause = if is_urgent { self.account_pause } else { self.account_pause.max(IDLE_ACCOUNT_INTERVAL) };
+        if self.account_read.is_none_or(|read| read.elapsed() >= pause)
+            && let Ok((account, items)) = Usage::new(&self.shards).account().await
+        {
+            admission.set_account(account);
+            self.account_read = Some(Instant::now());
+            self.account_pause = PAUSE_PER_ITEM * u32::try_from(items).unwrap_or(u32::MAX);
+        }
+    }
+
+    /// Raises an alarm while a limit refuses new work in a shard that this node leads. Memory and disks have their own.
+    fn check_limits(&mut self) {
+        let reached =
+            self.shards.led().find_map(|shard| Some((shard, self.usage[usize::from(shard.0)].reached_limit?)));
+        let now = Instant::now();
+        // Workers make room for moments, so the condition ends only after a pause.
+        self.at_limit.take_if(|(_, last)| now - *last >= LIMIT_PAUSE);
+        if let Some((shard, rejection)) = reached {
+            let since = self.at_limit.map_or(now, |(since, _)| since);
+            self.at_limit = Some((since, now));
+            if now - since >= LIMIT_LASTS {
+                let detail = rejected(&rejection, LegacyErrorText::Tasks, None).detail;
+                let limit = detail.split(';').next().unwrap_or_default();
+                let text = format!("shard {shard} refuses new work: {limit}; see `codeq usage --tenant '*'`");
+                self.shards.node().set_program_alarm(ProgramAlarm::LimitReached, Some(text));
+            }
+        } else if self.at_limit.is_none() {
+            self.shards.node().set_program_alarm(ProgramAlarm::LimitReached, None);
+        }
+    }
 }
 
 impl Duty for PressureWatch {
     async fn run(&mut self) {
         loop {
             let has_changed = self.run_once().await;
+            self.maybe_renew_account(has_changed).await;
+            self.check_limits();
             tokio::time::sleep(if has_changed { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
         }
     }

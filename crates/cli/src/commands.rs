@@ -12,7 +12,8 @@ use crate::headings::{Headings, with_headings};
 use crate::local::flags::SettingFlags;
 use crate::local::{certificates, config, credentials, dev, recover, serve, shell, test_server};
 use crate::tasks::{
-    batch, dlq, events, moving, operation, policy, queue, schedule, task, tenant, top, webhook, worker,
+    batch, call, dlq, events, moving, operation, policy, queue, schedule, task, tenant, top, usage, value, webhook,
+    worker,
 };
 use crate::{bench, exit, output};
 
@@ -23,8 +24,11 @@ const EXAMPLES: &str = "Examples:
 
 const HEADINGS: Headings = &[
     ("Run a server", &["dev", "serve", "test-server", "config", "credentials", "tls"]),
-    ("Tasks and queues", &["task", "queue", "worker", "dlq", "schedule", "batch", "webhook", "operation", "tenant"]),
-    ("Observe", &["status", "top", "events", "health", "cluster", "monitor"]),
+    (
+        "Tasks and queues",
+        &["task", "queue", "worker", "dlq", "schedule", "batch", "webhook", "value", "operation", "tenant"],
+    ),
+    ("Observe", &["status", "top", "usage", "events", "health", "cluster", "monitor"]),
     ("Operate a cluster", &["member", "leader", "join", "leave", "token", "check", "wait"]),
     ("Back up and move data", &["snapshot", "export", "import", "recover"]),
     ("Tools", &["bench", "debug", "which-endpoint", "completion", "man", "version"]),
@@ -109,6 +113,9 @@ pub(crate) enum Command {
     /// Inspect and repeat the delivery of results to webhooks.
     #[command(subcommand, after_help = "Example:\n  codeq webhook list --state failed")]
     Webhook(webhook::WebhookCommand),
+    /// Delete values, such as the results of Celery.
+    #[command(subcommand, after_help = "Example:\n  codeq value cleanup --older-than 12h")]
+    Value(value::ValueCommand),
     /// Manage background operations on many tasks.
     #[command(subcommand, after_help = "Example:\n  codeq operation list")]
     Operation(operation::OperationCommand),
@@ -168,6 +175,11 @@ pub(crate) enum Command {
     /// Without a terminal, the command prints the overview once.
     #[command(after_help = "Examples:\n  codeq top --order dead\n  codeq top | head")]
     Top(top::TopArgs),
+    /// Show the memory and disk space that a tenant takes, by kind of data and by queue.
+    ///
+    /// The figures are estimates for the node that answers, and include what accepted tasks have reserved.
+    #[command(after_help = "Examples:\n  codeq usage\n  codeq usage --tenant '*'")]
+    Usage(call::CallArgs),
     /// Check the health of a server. Exit status 6 if it is unhealthy.
     #[command(after_help = "Example:\n  codeq health --ready")]
     Health(health::HealthArgs),
@@ -228,6 +240,8 @@ pub(crate) fn run(command: Command) -> ExitCode {
         Command::Task(command) => task::run(command),
         Command::Queue(command) => queue::run(&command),
         Command::Topic(command) => policy::run(&command),
+        Command::Usage(args) => usage::run(&args),
+        Command::Value(command) => value::run(&command),
         Command::Tenant(command) => tenant::run(&command),
         Command::Export(args) => moving::export(&args),
         Command::Import(args) => moving::import(&args),

@@ -59,6 +59,8 @@ pub struct BatchDetails {
     pub skipped: u64,
     /// The first 100 queues in which its tasks, or those of its child batches, wait for room.
     pub held_by: Vec<BatchHold>,
+    /// Why its tasks cannot add children now: `memory`, `disk`, `storageQuota` or `maxLiveTasks`. Absent in lists.
+    pub children_refused: Option<String>,
     /// Its callback tasks. Empty if the batch has not changed since version 0.4.
     pub callbacks: Vec<BatchCallback>,
     /// The number of its last task that depends on all, whose result is that of the batch.
@@ -116,6 +118,7 @@ struct ReceivedBatch {
     #[serde(default)]
     callbacks: Vec<BatchCallback>,
     final_task: Option<u32>,
+    children_refused: Option<String>,
 }
 
 /// Programs construct [`BatchCounts`], so that cannot get further fields.
@@ -141,6 +144,7 @@ impl From<ReceivedBatch> for BatchDetails {
             finished_at: batch.finished_at,
             skipped: batch.counts.skipped,
             held_by: batch.held_by,
+            children_refused: batch.children_refused,
             callbacks: batch.callbacks,
             final_task: batch.final_task,
         }

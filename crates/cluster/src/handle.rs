@@ -21,6 +21,7 @@ use crate::health::alarms::{Alarm, AlarmKind, ProgramAlarm};
 use crate::health::disk::{steps_back, who_lacks_room};
 use crate::health::exchange::announce;
 use crate::health::memory::{Memory, check_memory};
+use crate::health::overdraft::Overdraft;
 use crate::health::report::TURN_MAX;
 use crate::http::view::{About, Inspection};
 use crate::membership::discovery::Discovery;
@@ -164,9 +165,35 @@ impl<S: StateMachine> Handle<S> {
         self.state.health.reserved_disk.store(disk, Ordering::Relaxed);
     }
 
+    /// Sets how many bytes of disk space that work will probably need beyond its reserve. They count as used for
+    /// `space-low`, but not for the [`Overdraft`].
+    pub fn expect_disk_use(&self, bytes: u64) {
+        self.state.health.expected_disk.store(bytes, Ordering::Relaxed);
+    }
+
     /// The free space of the disk at the last check that is not [reserved](Handle::reserve), in bytes.
     pub fn unreserved_disk_space(&self) -> u64 {
-        self.state.health.unreserved(*self.state.health.space.lock()).free
+        self.state.health.space.lock().free.saturating_sub(self.state.health.reserved_disk.load(Ordering::Relaxed))
+    }
+
+    /// How far the disks have passed their limit, while [`Handle::lacks_room`] names a member.
+    pub fn disk_overdraft(&self) -> Option<Overdraft> {
+        self.lacks_room().map(|_| self.state.disk_overdraft())
+    }
+
+    /// How far the memory has passed its limit, while [`Handle::lacks_memory`] names a member.
+    pub fn memory_overdraft(&self) -> Option<Overdraft> {
+        self.state.who_lacks_memory().map(|id| self.state.memory_overdraft(id))
+    }
+
+    /// Whether this node's disk has less than half of the free space that its log and its checkpoints need.
+    pub fn is_disk_exhausted(&self) -> bool {
+        self.disk_space().is_some_and(|(free, total)| free < self.state.health.floor(total) / 2)
+    }
+
+    /// The size of SQLite's logs at the last check, in bytes. They grow while a reader keeps a transaction open.
+    pub fn sqlite_log_bytes(&self) -> u64 {
+        self.state.health.sqlite_log_bytes.load(Ordering::Relaxed)
     }
 
     /// The memory in use at the last call of [`Handle::set_memory`], in bytes.

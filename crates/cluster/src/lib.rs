@@ -75,6 +75,7 @@ pub use errors::{NodeError, StartError};
 pub use events::counts::ElectionCounts;
 pub use handle::Handle;
 pub use health::alarms::{AlarmKind, ProgramAlarm, alarm_names};
+pub use health::overdraft::Overdraft;
 pub use health::report::{Measured, Missing, NOTES_BYTES_MAX, Report};
 pub use http::view;
 pub use membership::tokens::{Grant, JoinSecret, Meeting, TOKEN_TTL, TOKEN_TTL_MAX};

@@ -183,6 +183,7 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
             waiters_per_tenant_max: values
                 .maybe_number("limits.waitersPerTenant")
                 .unwrap_or(values.number("limits.waiters")) as usize,
+            result_reserve_bytes: values.number("storage.resultReserveBytes"),
             live_tasks_max: values.number("limits.maxLiveTasks"),
             bulk_rate_max: values.number("operations.maxRate"),
             event_streams_max: values.count("limits.eventStreams"),

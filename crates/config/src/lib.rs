@@ -40,7 +40,7 @@ mod values;
 mod webhooks;
 
 pub use build::{Configuration, LogFormat, LogSettings};
-pub use memory::{batch_bytes, default_budget, filter_bytes, page_cache_bytes};
+pub use memory::{default_budget, filter_bytes, page_cache_bytes};
 pub use notice::{Notice, Refused};
 pub use sources::{Inputs, Reading};
 pub use values::{EffectiveValue, Origin, Values};

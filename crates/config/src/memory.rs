@@ -71,11 +71,6 @@ pub fn filter_bytes(budget: u64, shards: u64) -> u64 {
     budget / 8 / shards
 }
 
-/// Returns the share of `budget` for the waiting tasks of one shard's batches.
-pub fn batch_bytes(budget: u64, shards: u64) -> u64 {
-    budget / 8 / shards
-}
-
 fn whole_mib(bytes: u64) -> u64 {
     bytes / MIB * MIB
 }

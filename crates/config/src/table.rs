@@ -487,6 +487,9 @@ pub static SECTIONS: &[Section] = sections! {
         Node "storage.trailingLogBytes": Size(0, 64 * GIB), Is("256MiB"),
             "Log per shard that is kept after a checkpoint, for members that lag behind. By default, all shards \
              together keep at most 1/8 of memory.budget and 1/16 of the disk";
+        Node "storage.resultReserveBytes": Size(0, 256 * MIB), Is("1MiB"),
+            "Maximum disk space that a task reserves for its result. Within this limit, it reserves the size of its \
+             payload up to 16KiB, or that of the recent results of its queue. It always reserves 256 bytes";
         Node "storage.diskLow" as "disk-low": Text(&ROOM), Computed("10%, at most 10GiB; on a small disk 128MiB, at \
             most 15%"),
             "Free space below which this node raises an alarm. The cluster refuses new tasks unless a majority of the \

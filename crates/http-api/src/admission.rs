@@ -65,7 +65,7 @@ pub(super) async fn admit(
         if tenant.is_none() {
             return Err(principal.no_tenant());
         }
-        let detail = "only the lists of tasks, dead letters and queues show all tenants; name one tenant";
+        let detail = "only the usage and the lists of tasks, dead letters and queues show all tenants; name one tenant";
         return Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")));
     }
     if settings.read_only && matched.changes_the_cluster() {

@@ -39,6 +39,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         compat::codeq::routes(),
         queues::policies::routes(),
         queues::tenants::routes(),
+        queues::usage::routes(),
         queues::workers::routes(),
         identity::routes(),
         dashboard::overview::routes(),

@@ -2,6 +2,7 @@
 //! descriptions.
 
 mod selection;
+mod usage;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

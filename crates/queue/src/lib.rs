@@ -114,6 +114,11 @@ pub mod idempotency {
     pub use crate::types::session::*;
 }
 
+/// What each tenant takes of a node.
+pub mod account {
+    pub use crate::types::account::*;
+}
+
 /// Whether there is room for an operation.
 pub mod admission {
     pub use crate::types::admission::*;
@@ -185,6 +190,7 @@ pub mod values {
     pub use crate::features::values::mend::mend;
     pub use crate::format::tables::VALUE_CONTENTS;
     pub use crate::format::values::read_content;
+    pub use crate::read::values::{OldValues, Written, old_values};
     pub use crate::types::values::*;
 }
 

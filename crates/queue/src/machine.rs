@@ -60,10 +60,9 @@ impl QueueMachine {
         self.node_limits.live_tasks = live_tasks_max;
     }
 
-    /// Rejects new tasks of batches before they are proposed if those that wait in memory have `bytes_max` bytes. 0
-    /// disables the limit.
-    pub fn limit_batch_memory(&mut self, bytes_max: u64) {
-        self.node_limits.batch_bytes = bytes_max;
+    /// Limits the disk space that a task reserves for its result. Not replicated.
+    pub fn limit_result_reserve(&mut self, bytes_max: u64) {
+        self.node_limits.result_bytes = Some(bytes_max);
     }
 
     /// Sets the maximum number of delays and leases that end at the start of an entry, at least 1. Default:
@@ -280,7 +279,7 @@ impl QueueMachine {
                 outcome
             }
             Op::Callback(op) => observers.callbacks.apply(op, &mut TaskRecords::new(store)),
-            Op::PutValue(op) => values.put(op, &mut store.context()),
+            Op::PutValue(op) => values.put(op, store.has_adopted(), &mut store.context()),
             Op::DeleteValues(op) => Ok(values.delete(op, &mut store.context())),
             Op::Publish { tenant, channel, message } => {
                 channels.publish(tenant, channel, message, &mut store.context());

@@ -65,7 +65,7 @@ fn the_page_of_metrics_is_what_the_families_say() {
 const CHAPTERS: &[(&str, &[&str])] = &[
     ("Tasks", &["tasks"]),
     ("Events", &["events"]),
-    ("Queues", &["queues", "admin", "tenants"]),
+    ("Queues", &["queues", "admin", "tenants", "usage"]),
     ("Schedules", &["schedules", "schedule-owners"]),
     ("Batches", &["batches"]),
     ("Dead letters", &["dlq"]),

@@ -281,7 +281,6 @@ fn bind_socket(listener: &mut Listener<Protocols>, data: &Data) -> Option<LocalS
 fn hooks(settings: &Settings, knowledge: Knowledge, observers: Vec<Arc<dyn Observer>>) -> Hooks<QueueMachine> {
     let Settings { policy, limits, .. } = *settings;
     let payload_bytes = (limits.payload_cache_bytes / usize::from(settings.node.shards)) as u64;
-    let batch_bytes = limits.memory_budget.map_or(0, |budget| config::batch_bytes(budget, settings.node.shards.into()));
     let resident_bytes = match settings.node.data {
         Data::Memory => u64::MAX,
         Data::Directory(_) => {
@@ -299,7 +298,7 @@ fn hooks(settings: &Settings, knowledge: Knowledge, observers: Vec<Arc<dyn Obser
             machine.set_own_policy(policy);
             machine.set_shard_count(shard_count);
             machine.limit_live_tasks(limits.live_tasks_max);
-            machine.limit_batch_memory(batch_bytes);
+            machine.limit_result_reserve(limits.result_reserve_bytes);
             machine.limit_payload_memory(payload_bytes);
             machine.limit_resident(resident_bytes);
             machine.limit_saves(save_max);

@@ -71,8 +71,8 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::Overloaded, "the task changed during the request; retry the request").retry_after(1000)
         }
         Rejection::TooManyTasks => {
-            let detail = "the shard has reached limits.maxLiveTasks, or the share of memory.budget for the waiting \
-                          tasks of batches; let workers end tasks, or run `codeq queue purge QUEUE`";
+            let detail = "the shard has as many live tasks as limits.maxLiveTasks allows for all tenants together; retry \
+                          after workers have finished some. `codeq usage` shows the queues of this tenant";
             Problem::new(Code::NoSpace, detail).retry_after(1000)
         }
         Rejection::IsLeased => Problem::new(
@@ -195,8 +195,8 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         Rejection::StorageQuota { most } => {
             let detail = format!(
                 "the tenant has reached its quota of {most} stored bytes in this shard, which includes ended tasks; \
-                 wait for their retention, or run `codeq task cleanup --older-than 0s`. If `codeq tenant storage` \
-                 shows mostly live tasks, first let them end or purge them"
+                 wait for their retention, or run `codeq task cleanup --older-than 0s`, which deletes them with their \
+                 results. `codeq usage` shows whether other data takes more, such as live tasks or values"
             );
             Problem::new(Code::QuotaExceeded, detail).retry_after(5_000)
         }

@@ -23,6 +23,7 @@ pub mod report;
 pub mod schedules;
 pub mod subscriptions;
 pub mod tasks;
+pub mod usage;
 pub mod values;
 
 // The way to the replicated state.
@@ -42,7 +43,6 @@ mod writing;
 
 // What requests share.
 pub mod admission;
-mod allowance;
 pub mod artifacts;
 pub mod caller;
 pub mod checks;
@@ -97,6 +97,8 @@ pub struct Service {
     pub overviews: overview::Overviews,
     /// Stores and reads values with an expiry.
     pub values: values::Values,
+    /// Reads what the tenants take of this node.
+    pub usage: usage::Usage,
     /// Publishes and reads the messages of channels.
     pub channels: channels::Channels,
 }
@@ -119,6 +121,7 @@ impl Service {
             callbacks: callbacks::Callbacks::new(parts, shards),
             overviews: overview::Overviews::new(parts, shards),
             values: values::Values::new(parts, shards),
+            usage: usage::Usage::new(shards),
             channels: channels::Channels::new(parts, shards),
         }
     }

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
-use queue::admission::{ShardUsage, Storage};
+use queue::account;
+use queue::admission::{Demand, ShardUsage, Storage};
 use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, Hold, IdlePage, Located, RoomLimit};
 use queue::bulk::Operation;
 use queue::channels::{MessagePage, MessagesOf};
@@ -316,8 +317,8 @@ pub fn outbox() -> Question<Vec<Dispatch>> {
 }
 
 /// Reads why the shard has no room for a task of this tenant.
-pub fn refusal(tenant: Arc<str>) -> Question<Option<Rejection>> {
-    Question::new(Query::Refusal(tenant), |answer| match answer {
+pub fn refusal(tenant: Arc<str>, demand: Demand) -> Question<Option<Rejection>> {
+    Question::new(Query::Refusal(tenant, demand), |answer| match answer {
         Answer::Refusal(answer) => Some(answer),
         _ => None,
     })
@@ -359,6 +360,14 @@ pub fn overdue() -> Question<bool> {
 pub fn usage() -> Question<ShardUsage> {
     Question::new(Query::Usage, |answer| match answer {
         Answer::Usage(answer) => Some(answer),
+        _ => None,
+    })
+}
+
+/// Reads a page of what the tenants take, beginning with the queue of this number.
+pub(crate) fn account(first: u32) -> Question<account::Page> {
+    Question::new(Query::Account(first), |answer| match answer {
+        Answer::Account(page) => Some(page),
         _ => None,
     })
 }

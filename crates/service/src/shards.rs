@@ -10,7 +10,7 @@ use futures_util::future::{Either, FutureExt};
 use queue::admission::Demand;
 use queue::id::shard_of;
 use queue::search::Filter;
-use queue::{Outcome, QueueMachine, Rejection, TaskId, codec};
+use queue::{Op, Outcome, QueueMachine, Rejection, TaskId, codec};
 
 use crate::admission::{Admission, Refusal};
 use crate::defaults::DefaultsChoice;
@@ -209,41 +209,49 @@ impl Shards {
     ///
     /// # Errors
     /// There is no room.
-    pub fn admit(&self, demand: Demand) -> ApiResult<()> {
-        self.admission.refusal(demand).map_or(Ok(()), |refusal| Err(self.admission.problem(refusal)))
+    pub fn admit(&self, tenant: &str, demand: Demand) -> ApiResult<()> {
+        let refusal = self.admission.scarcity().and_then(|scarcity| self.admission.take(&scarcity, tenant, demand));
+        refusal.map_or(Ok(()), |refusal| Err(self.admission.problem(tenant, refusal)))
     }
 
     /// Returns `None` if there is room for all operations. Otherwise the future says for each whether it is admitted,
-    /// after the shard has said which are repeats.
+    /// after the shard has said which are repeats or have a reserve.
     pub(crate) fn screen(
         &self,
         shard: ShardId,
         operations: &Operations,
     ) -> Option<impl Future<Output = Vec<ApiResult<()>>> + use<>> {
-        let pressure = self.admission.pressure()?;
+        let scarcity = self.admission.scarcity()?;
         let (mut refusals, mut doubtful) = (Vec::new(), Vec::new());
+        let mut last: Option<(&str, Refusal, Box<Problem>)> = None;
         for bytes in operations.iter() {
             let op = codec::decode(bytes).ok();
             let tenant = codec::tenant(bytes).unwrap_or_default();
-            let refusal = op.as_ref().and_then(|op| self.admission.take(&pressure, tenant, op.demand()));
-            let can_repeat = refusal.is_some() && op.is_some_and(|op| op.can_repeat());
+            let refusal = op.as_ref().and_then(|op| self.admission.take(&scarcity, tenant, op.demand()));
+            // Other files can have taken the space that a task has reserved.
+            let is_lost = |op: &Op<'_>| matches!(op, Op::EndAttempt { .. }) && self.node.is_disk_exhausted();
+            let can_repeat = refusal.is_some() && op.is_some_and(|op| op.can_repeat() && !is_lost(&op));
             doubtful.extend(can_repeat.then(|| bytes.into()));
-            refusals.push((refusal, can_repeat));
+            let problem = refusal.map(|refusal| {
+                last.take_if(|(of, known, _)| (*of, *known) != (tenant, refusal));
+                last.get_or_insert_with(|| (tenant, refusal, self.admission.problem(tenant, refusal))).2.clone()
+            });
+            refusals.push((problem, can_repeat));
         }
-        let first = refusals.iter().find_map(|(refusal, _)| *refusal)?;
-        let (shards, usual) = (self.clone(), self.admission.problem(first));
+        last?;
+        let shards = self.clone();
         Some(async move {
             let repeats = match doubtful.is_empty() {
                 true => Ok(Default::default()),
                 false => shards.read(shard, queries::repeats(doubtful), Freshness::Linearizable).await,
             };
             let mut repeats = repeats.map(|(_, repeats)| repeats.into_iter());
-            let verdict = |(refusal, can_repeat): (Option<Refusal>, bool)| match refusal {
+            let verdict = |(refusal, can_repeat): (Option<Box<Problem>>, bool)| match refusal {
                 None => Ok(()),
                 Some(_) if can_repeat && repeats.as_mut().map_err(|unread| unread.clone())?.next() == Some(true) => {
                     Ok(())
                 }
-                Some(refusal) => Err(if refusal == first { usual.clone() } else { shards.admission.problem(refusal) }),
+                Some(problem) => Err(problem),
             };
             refusals.into_iter().map(verdict).collect()
         })

@@ -63,7 +63,7 @@ impl Observer for SpreadQueues {
                 add(&mut tenants, part);
                 let is_new = part.is_home() && part.spread.moves == 0;
                 if is_new && tenants.values().map(BTreeMap::len).sum::<usize>() >= SPREAD_QUEUES_MAX {
-                    let text = "queues are spread, which is the limit; each further queue stays in one shard";
+                    let text = "queues are spread; further ones stay in one shard, unless their tenant has only few";
                     tracing::warn!(event = "queue.spread_limit", "{SPREAD_QUEUES_MAX} {text}");
                 }
                 self.changed.notify_waiters();

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::v1::values::{
-    DeleteValuesBody, KEYS_MAX, PutValueBody, ReadMembersBody, ReadValuesBody, StoredValue, StoredValues, ValueWritten,
+    CleanUpValuesBody, DeleteValuesBody, KEYS_MAX, PutValueBody, ReadMembersBody, ReadValuesBody, StoredValue,
+    StoredValues, ValueWritten, ValuesCleanedUp,
 };
 use api::{ApiResult, Problem};
 use base::{Millis, Position, ShardId};
@@ -81,6 +82,11 @@ impl Values {
         let delete = DeleteValues { tenant: caller.tenant(), key, members, version_max };
         self.shards.check_running()?;
         Ok(apply(&self.shards, self.shard_of(caller, key), &operations::delete_values(delete)).await?.0)
+    }
+
+    /// Deletes a part of the values that have reached an age.
+    pub async fn clean_up(&self, caller: Caller<'_>, body: &CleanUpValuesBody<'_>) -> ApiResult<ValuesCleanedUp> {
+        crate::bulk::values::clean_up(&self.shards, caller, body).await
     }
 
     /// Reads values by their keys.

@@ -61,6 +61,13 @@ pub fn used(directory: &Path) -> Result<u64, StorageError> {
     sizes.map_err(|cause| StorageError::failed("read the size of", &directory.display().to_string(), cause))
 }
 
+/// Returns the size of SQLite's logs in a data directory, in bytes. Unreadable ones do not count.
+pub fn sqlite_log_bytes(directory: &Path) -> u64 {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let logs = entries.filter(|entry| entry.file_name().as_encoded_bytes().ends_with(b"-wal"));
+    logs.filter_map(|entry| entry.metadata().ok()).map(|found| found.len()).sum()
+}
+
 /// Reserves `bytes` of disk space for [`release`]. An existing reserve grows if it is smaller. It shrinks only if it
 /// is more than twice as large, so that it does not follow each change of the data.
 ///

@@ -115,6 +115,7 @@ pub(crate) fn modelled_options(options: Option<&TaskMetadata>) -> TaskMetadata {
     });
     TaskMetadata {
         absent_after_moves: None,
+        is_successor: false,
         last_attempt: None,
         trace_parent: None,
         trace_state: None,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base::ShardId;
 use base::machine::StateMachine;
-use queue::admission::{Memory, Pressure, Shortage, admit};
+use queue::admission::{Level, Pressure, Shortage, admit};
 use queue::{Answer, Op, Outcome, Query, Rejection, codec};
 use replica::{Operations, Role, Unavailable};
 
@@ -26,9 +26,9 @@ const INTERVAL_MAX: u64 = 12_000_000;
 pub(crate) fn pressure_named(word: &str) -> Result<Pressure, String> {
     let none = Pressure::default();
     match word {
-        "short" => Ok(Pressure { memory: Memory::Short, ..none }),
-        "exhausted" => Ok(Pressure { memory: Memory::Exhausted, ..none }),
-        "disk" => Ok(Pressure { disk_spare: Some(0), ..none }),
+        "short" => Ok(Pressure { memory: Level::RefusesNewWork, ..none }),
+        "exhausted" => Ok(Pressure { memory: Level::RefusesGrowth, ..none }),
+        "disk" => Ok(Pressure { disk: Level::RefusesGrowth, ..none }),
         other => Err(format!("unknown pressure {other}")),
     }
 }

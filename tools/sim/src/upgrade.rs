@@ -5,7 +5,8 @@
 use base::machine::StateMachine;
 use base::rng::mix_all;
 use base::{Index, ShardId};
-use queue::admission::{Occupant, ShardUsage};
+use queue::account::Kind;
+use queue::admission::ShardUsage;
 use queue::channels::MessagesOf;
 use queue::schedules::Declare;
 use queue::{Answer, Op, Query, QueueMachine, codec};
@@ -57,7 +58,9 @@ pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
     };
     let mut parts = vec![u64::from((0..LISTS).find(is_in_effect).unwrap_or(LISTS))];
     parts.extend([usage.live_tasks, usage.sessions.count, usage.sessions.forgotten.unwrap_or(0)]);
-    parts.extend(usage.occupants.iter().filter(|(kind, _)| *kind == Occupant::Values).map(|(_, size)| size.disk));
+    if let (Answer::Account(page), _) = machine.query(&Query::Account(u32::MAX)) {
+        parts.push(page.items.iter().filter(|item| item.kind == Kind::Values).map(|item| item.footprint.disk).sum());
+    }
     if let (Answer::BatchDuties(duties), _) = machine.query(&Query::BatchDuties) {
         parts.extend([u64::from(duties.is_current), duties.resident as u64, duties.not_ended as u64]);
     }

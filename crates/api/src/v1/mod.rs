@@ -21,6 +21,7 @@ mod requests;
 pub mod resources;
 pub mod task;
 mod topic;
+pub mod usage;
 pub mod values;
 
 pub use batch_requests::{

@@ -1,7 +1,7 @@
 //! Values with an expiry, and sets of them.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::json::{Any, Int, Seconds, Text};
@@ -51,6 +51,33 @@ json_object! {
         version_max: Int = "maxVersion",
         ..unknown
     }
+}
+
+json_object! {
+    /// Values and members to delete by their age.
+    #[schemars(rename = "CleanUpValues", deny_unknown_fields)]
+    pub struct CleanUpValuesBody<'a> {
+        /// They were written at least this long ago. Those from before version 0.6 have no age; only 0 selects them.
+        #[schemars(required, range(min = 0))]
+        older_than: Seconds = "olderThanSeconds",
+        /// `nextCursor` of the previous response. The age counts from the first request.
+        cursor: Text<'a> = "cursor",
+        ..unknown
+    }
+}
+
+/// The result of one step of a deletion of values.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct ValuesCleanedUp {
+    /// The number of deleted values and members.
+    pub deleted: u64,
+    /// The number of those that were kept because they have no age.
+    pub kept: u64,
+    /// The `cursor` of the next request. The last response has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_cursor: Option<String>,
 }
 
 json_object! {

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 use serde::Deserialize;
 
+use crate::cluster::members::{Alarm, Alarms};
 use crate::exit::CHECK_FAILED;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
@@ -43,6 +44,9 @@ pub(crate) fn health(args: &HealthArgs) -> ExitCode {
     let is_healthy = match args.cluster {
         false => {
             output::data(response.body.trim_end());
+            if !args.live {
+                warn_of_refusals(endpoint);
+            }
             response.status == 200
         }
         true => {
@@ -53,6 +57,16 @@ pub(crate) fn health(args: &HealthArgs) -> ExitCode {
         }
     };
     if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(CHECK_FAILED) }
+}
+
+/// A full server is ready, because workers must reach it. A token may lack the right to read the alarms.
+fn warn_of_refusals(endpoint: &EndpointArgs) {
+    let alarms = endpoint.get("/cluster/alarms").ok().and_then(|answer| serde_json::from_str(&answer.body).ok());
+    for Alarm { kind, member } in alarms.into_iter().flat_map(|Alarms { alarms }| alarms) {
+        if ["memory-critical", "space-low", "limit-reached"].contains(&&*kind) {
+            output::note(&format!("warning: new tasks can be refused, because {member} has the alarm {kind}"));
+        }
+    }
 }
 
 /// The fields of `/cluster/health` that are printed.

@@ -76,14 +76,14 @@ struct Quorum {
 
 /// The fields of `/cluster/alarms` that are printed.
 #[derive(Deserialize)]
-struct Alarms {
-    alarms: Vec<Alarm>,
+pub(super) struct Alarms {
+    pub(super) alarms: Vec<Alarm>,
 }
 
 #[derive(Deserialize)]
-struct Alarm {
-    kind: String,
-    member: String,
+pub(super) struct Alarm {
+    pub(super) kind: String,
+    pub(super) member: String,
 }
 
 /// Prints the members; with `--watch`, after each change.

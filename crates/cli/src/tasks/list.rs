@@ -78,6 +78,8 @@ pub(crate) struct Extras<'a> {
     pub(crate) of_table: Vec<(&'static str, String)>,
     /// Receives each item before its page is printed. An error ends the list.
     pub(crate) check: Option<&'a dyn Fn(&str) -> anyhow::Result<()>>,
+    /// Whether the table names the tenant even if all items have the same.
+    pub(crate) names_tenants: bool,
 }
 
 impl List<'_> {
@@ -101,7 +103,7 @@ impl List<'_> {
         row: impl Fn(&T) -> Vec<String>,
     ) -> Result<(), CommandError> {
         let mut optional = if format == Format::Table { extras.of_table } else { Vec::new() };
-        let mut table = Table::new(self.header);
+        let mut table = Table { spans_tenants: extras.names_tenants, ..Table::new(self.header) };
         let mut progress = Progress::new();
         let notice = Notice::new("the list is incomplete".into());
         let (mut found, mut scanned) = (0, 0);

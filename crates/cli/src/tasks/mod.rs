@@ -19,7 +19,7 @@
 //! `groups` has `dlq groups`, and `policy` has `queue policy`.
 
 pub(crate) mod batch;
-mod call;
+pub(crate) mod call;
 pub(crate) mod dlq;
 pub(crate) mod events;
 pub(crate) mod filter;
@@ -41,6 +41,8 @@ mod spelling;
 pub(crate) mod task;
 pub(crate) mod tenant;
 pub(crate) mod top;
+pub(crate) mod usage;
 mod used_steps;
+pub(crate) mod value;
 pub(crate) mod webhook;
 pub(crate) mod worker;

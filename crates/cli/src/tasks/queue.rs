@@ -15,7 +15,7 @@ use crate::interrupt::Notice;
 use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::FilterArgs;
-use crate::tasks::list::{List, PageArgs};
+use crate::tasks::list::{Extras, List, PageArgs};
 use crate::tasks::operation::{BulkArgs, run_bulk, run_to_end};
 use crate::tasks::pages::Pages;
 use crate::tasks::policy::{self, PolicyCommand};
@@ -189,7 +189,8 @@ fn list(args: &ListArgs) -> ExitCode {
         };
         let list =
             List { path: "/v1/codeq/queues", query: pairs, member: "queues", header: &header, limit: args.page.limit };
-        list.print(&client, args.call.format(), row).await
+        let extras = Extras { names_tenants: args.call.endpoint.tenant() == Some("*"), ..Extras::default() };
+        list.print_with(&client, args.call.format(), extras, row).await
     })
 }
 

@@ -102,7 +102,11 @@ pub(crate) fn run(command: &TenantCommand) -> ExitCode {
                 let (per_minute, interval, burst) = (*claims_per_minute, *claim_interval, *claim_burst);
                 let rate = [&mut limits.claims_per_minute, &mut limits.claim_interval_seconds, &mut limits.claim_burst];
                 RateOptions { per_minute, interval, burst, suffix: "" }.apply(rate)?;
-                print(&client.set_tenant_policy(&target.tenant, &limits).await?, target.call.format())
+                let limits = client.set_tenant_policy(&target.tenant, &limits).await?;
+                if max_in_flight.flatten().is_some() {
+                    warn_of_parts(&client, &target.tenant).await;
+                }
+                print(&limits, target.call.format())
             })
         }
         TenantCommand::Get(target) => call(&target.call.endpoint, |client| async move {
@@ -110,6 +114,15 @@ pub(crate) fn run(command: &TenantCommand) -> ExitCode {
         }),
         TenantCommand::Quota(args) => call(&args.target.call.endpoint, |client| quota(client, args)),
         TenantCommand::Storage(args) => call(&args.target.call.endpoint, |client| storage(client, args)),
+    }
+}
+
+/// Says that several shards divide a limit. Older servers do not tell their number.
+async fn warn_of_parts(client: &Client, tenant: &str) {
+    let answer = client.send(AnyRequest::get(&format!("/v1/codeq/tenants/{}/quota", path_segment(tenant)))).await;
+    let shards = answer.ok().and_then(|answer| answer.json::<QuotaUsage>().ok()).map_or(1, |usage| usage.shards.len());
+    if shards > 1 {
+        output::note(&format!("warning: a queue in one of the {shards} shards gets only 1/{shards} of this limit"));
     }
 }
 

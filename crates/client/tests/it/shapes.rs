@@ -58,7 +58,7 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(
         fields::<sdk::Batch>(),
         "Batch",
-        "callbacks called createdAt finalTask finishedAt heldBy labels name parentId state updatedAt",
+        "callbacks called childrenRefused createdAt finalTask finishedAt heldBy labels name parentId state updatedAt",
     );
     check(fields::<sdk::BatchCallback>(), "BatchCallbackState", "");
     check(fields::<sdk::BatchCounts>(), "BatchCounts", "skipped");

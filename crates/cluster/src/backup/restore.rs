@@ -169,7 +169,11 @@ impl<S: StateMachine> Handle<S> {
         let shards = self.identity().shards;
         let groups: Vec<u16> = manifest.groups.iter().map(|group| group.group).collect();
         if !groups.iter().copied().eq(0..shards) {
-            let text = format!("the backup has {} shards, but this cluster has {shards}", groups.len());
+            let text = format!(
+                "the backup has {} shards, but this cluster has {shards}; restore it into a cluster with as many, and \
+                 move its tasks with an export",
+                groups.len()
+            );
             return Err(NotRestored::BadBackup(text));
         }
         Ok(manifest)

@@ -11,6 +11,8 @@ use storage::checkpoint::{Checkpoint, Reclaimed};
 use crate::checkpoints::damage::Damage;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
+use crate::health::alarms::AlarmKind;
+use crate::health::state::HealthState;
 
 /// Minimum time for which space must be unused before it is returned. It is at least two checkpoint intervals.
 const UNUSED_MIN: Millis = Millis(10_000);
@@ -26,8 +28,8 @@ const STEP_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) struct Reclaimer {
     clock: Clock,
     period: Millis,
-    /// Whether the disk has little free space. Space then returns at once.
-    is_low: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// While the disk has little free space, space returns at once.
+    health: Arc<HealthState>,
     /// The shard with which the search continues, and when.
     next: ShardId,
     due: Instant,
@@ -36,11 +38,11 @@ pub(crate) struct Reclaimer {
 }
 
 impl Reclaimer {
-    pub(crate) fn new(config: &NodeConfig, is_low: Arc<dyn Fn() -> bool + Send + Sync>) -> Reclaimer {
+    pub(crate) fn new(config: &NodeConfig, health: Arc<HealthState>) -> Reclaimer {
         Reclaimer {
             clock: config.clock.clone(),
             period: UNUSED_MIN.max(Millis(config.checkpoint_interval.0.saturating_mul(2))),
-            is_low,
+            health,
             next: ShardId(0),
             due: Instant::now() + POLL_INTERVAL,
             has_warned: false,
@@ -80,8 +82,10 @@ impl Reclaimer {
         if damage.has(shard) {
             return Ok(false);
         }
-        let period = if (self.is_low)() { Millis(0) } else { self.period };
-        match checkpoint.reclaim(self.clock.now().mono, period) {
+        let period = if self.health.alarms.is_raised(AlarmKind::SpaceLow) { Millis(0) } else { self.period };
+        let reclaimed = checkpoint.reclaim(self.clock.now().mono, period);
+        self.health.kept_bytes.lock().insert(shard, checkpoint.kept_bytes());
+        match reclaimed {
             Ok(Reclaimed::Part) => return Ok(true),
             Ok(Reclaimed::All) | Err(StorageError::Busy { .. }) => {}
             Ok(Reclaimed::Refused(error)) => {

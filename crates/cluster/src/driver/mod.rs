@@ -56,7 +56,7 @@ use crate::errors::NodeError;
 use crate::events::counts::Candidacies;
 use crate::events::elections::Elections;
 use crate::events::{Draft, Level};
-use crate::health::alarms::{Alarm, AlarmKind};
+use crate::health::alarms::Alarm;
 use crate::health::exchange::announce;
 use crate::peer::snapshots;
 use crate::requests::replies::{Replies, ReplyTo};
@@ -200,9 +200,7 @@ impl<S: StateMachine> Driver<S> {
         let scans = Scans::start(quick, slow, &fail, &state.checkpoints.damage).map_err(failed)?;
         let rows = Rows::start(threads, single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
         *state.checkpoints.rows.lock() = Some(rows);
-        let watched = state.clone();
-        let is_low = Arc::new(move || watched.health.alarms.is_raised(AlarmKind::SpaceLow));
-        let reclaimer = Reclaimer::new(&config, is_low);
+        let reclaimer = Reclaimer::new(&config, state.health.clone());
         state.counters.on_logged(&wal.stats());
         let (log, log_thread) = log::start(LogWriter::new(wal), state.inbox.clone()).map_err(failed)?;
         let (background, checkpoint_threads) =

@@ -80,6 +80,8 @@ pub enum ProgramAlarm {
     DutyFailed,
     /// The program cannot write its log output.
     OutputBlocked,
+    /// A limit of the program has refused new work for some time.
+    LimitReached,
 }
 
 /// Any alarm.
@@ -117,7 +119,7 @@ impl From<AlarmKind> for Alarm {
 
 impl Alarm {
     /// The alarms that have neither an [`AlarmKind`] nor a field in [`Findings`].
-    pub(crate) const LATER: [Alarm; 8] = [
+    pub(crate) const LATER: [Alarm; 9] = [
         Alarm::DiskHung,
         Alarm::LogIncomplete,
         Alarm::ClusterTime,
@@ -126,6 +128,7 @@ impl Alarm {
         Alarm::Program(ProgramAlarm::OutputBlocked),
         Alarm::Stalling,
         Alarm::ReplicasDiffer,
+        Alarm::Program(ProgramAlarm::LimitReached),
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -142,6 +145,7 @@ impl Alarm {
             Alarm::Program(ProgramAlarm::OutputBlocked) => "output-blocked",
             Alarm::Stalling => "node-stalling",
             Alarm::ReplicasDiffer => "replicas-differ",
+            Alarm::Program(ProgramAlarm::LimitReached) => "limit-reached",
         }
     }
 
@@ -160,6 +164,7 @@ impl Alarm {
             Alarm::Program(ProgramAlarm::OutputBlocked) => 18,
             Alarm::Stalling => 19,
             Alarm::ReplicasDiffer => 20,
+            Alarm::Program(ProgramAlarm::LimitReached) => 21,
         }
     }
 

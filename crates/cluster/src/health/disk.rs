@@ -8,13 +8,15 @@ use std::time::{Duration, Instant};
 
 use base::machine::StateMachine;
 use replica::Configuration;
-use storage::space::{Space, keep, release, space, used};
+use storage::space::{Space, keep, release, space, sqlite_log_bytes, used};
 
 use crate::config::Room;
 use crate::events::{Draft, Level};
 use crate::health::alarms::AlarmKind;
 use crate::health::members::fresh_reports;
+use crate::health::overdraft::Overdraft;
 use crate::health::report::{Report, others_suffice};
+use crate::health::state::HealthState;
 use crate::metrics::histogram::Histogram;
 use crate::state::State;
 
@@ -49,6 +51,47 @@ fn reserve_bytes(used: u64, total: u64) -> u64 {
     wanted.min(total / RESERVE_PART)
 }
 
+/// The log and the checkpoints keep 1/`FLOOR_PART` of the disk to themselves, up to the maximum in bytes.
+const FLOOR_PART: u64 = 10;
+const FLOOR_BYTES_MAX: u64 = 32 << 20;
+
+impl HealthState {
+    /// Returns the free space at which the [margin](Overdraft) behind `space-low` ends, in bytes.
+    pub(crate) fn floor(&self, total: u64) -> u64 {
+        (total / FLOOR_PART).min(FLOOR_BYTES_MAX).min(self.low_bytes.load(Ordering::Relaxed) / 3 * 2)
+    }
+
+    /// Returns the free space for rows. It includes the free pages of the checkpoints, while the log has room too.
+    fn free_for_rows(&self, space: Space) -> u64 {
+        space.free + if space.free > self.floor(space.total) { self.kept_bytes.lock().values().sum() } else { 0 }
+    }
+
+    /// Returns the space of the disk, with all that accepted work will need counted as used.
+    fn unreserved(&self, space: Space) -> Space {
+        Space { free: self.free_for_rows(space).saturating_sub(self.needed_disk()), ..space }
+    }
+
+    fn needed_disk(&self) -> u64 {
+        self.reserved_disk.load(Ordering::Relaxed) + self.expected_disk.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn disk_overdraft(&self) -> Overdraft {
+        let (space, low) = (*self.space.lock(), self.low_bytes.load(Ordering::Relaxed));
+        let floor = self.floor(space.total);
+        // The floor is there for SQLite's logs, so they do not use the margin.
+        let free = self.free_for_rows(space) + self.sqlite_log_bytes.load(Ordering::Relaxed).min(floor / 4 * 3);
+        let wanted = if low > 0 { low + self.reserved_disk.load(Ordering::Relaxed) } else { 0 };
+        Overdraft { used: wanted.saturating_sub(free), margin: low - floor }
+    }
+
+    fn measure_space(&self, directory: &Path) -> Option<Space> {
+        let found = space(directory).ok()?;
+        self.sqlite_log_bytes.store(sqlite_log_bytes(directory), Ordering::Relaxed);
+        *self.space.lock() = found;
+        Some(found)
+    }
+}
+
 /// Limits of free disk space for the two alarms.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SpaceLimits {
@@ -81,12 +124,14 @@ pub(super) fn wait_for_check<S: StateMachine>(
     // Reserves count only for the first limit.
     let is_low = state.health.alarms.is_raised(AlarmKind::SpaceLow);
     let counted = |space| if is_low { space } else { state.health.unreserved(space) };
-    let near = near_limit(counted(*state.health.space.lock()), limits);
+    let last = *state.health.space.lock();
+    let near = near_limit(counted(last), limits);
     let Some((directory, limit)) = directory.zip(near) else { return stopped.recv_timeout(interval) };
     let start = Instant::now();
     loop {
         let outcome = stopped.recv_timeout(NEAR_POLL_INTERVAL);
-        let is_due = start.elapsed() >= interval || space(directory).is_ok_and(|found| counted(found).free < limit);
+        let found = state.health.measure_space(directory);
+        let is_due = start.elapsed() >= interval || found.is_some_and(|found| counted(found).free < limit);
         if is_due || outcome != Err(RecvTimeoutError::Timeout) {
             return outcome;
         }
@@ -149,11 +194,11 @@ pub(super) fn check_disk<S: StateMachine>(
     measured.sync_p99_micros = checks.syncs.check(&state.counters.sync_time).or(measured.sync_p99_micros);
     drop(measured);
     // A failed query is repeated at the next check.
-    let Ok(found) = space(directory) else { return };
-    *state.health.space.lock() = found;
+    let Some(found) = state.health.measure_space(directory) else { return };
+    state.health.low_bytes.store(limits.low.of(found.total), Ordering::Relaxed);
     let counted = |kind| if kind == AlarmKind::SpaceLow { state.health.unreserved(found) } else { found };
     let text = |kind: AlarmKind, room: Room| {
-        let (wanted, reserved) = (room.of(found.total) >> 20, state.health.reserved_disk.load(Ordering::Relaxed) >> 20);
+        let (wanted, reserved) = (room.of(found.total) >> 20, state.health.needed_disk() >> 20);
         let free = format!("{} MiB free in {}, below the limit of {wanted} MiB", found.free >> 20, directory.display());
         match kind {
             AlarmKind::SpaceCritical if steps_back(state) => format!("{free}; this member accepts no new log entries"),

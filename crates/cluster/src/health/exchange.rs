@@ -90,6 +90,7 @@ impl<S: StateMachine> State<S> {
             sync: self.health.observed.lock().disk.sync,
             memory: self.health.memory(),
             digests: self.health.digests.lock().clone(),
+            overdrafts: Some(self.overdrafts()),
         }
     }
 

@@ -8,7 +8,9 @@ use base::machine::StateMachine;
 
 use crate::health::alarms::Alarm;
 use crate::health::exchange::report_to_all;
+use crate::health::overdraft::Overdraft;
 use crate::health::report::{Diagnosis, Report, is_late};
+use crate::health::state::HealthState;
 use crate::state::State;
 
 /// Share of the budget above which the node raises `memory-low`, in percent.
@@ -21,6 +23,9 @@ const CRITICAL_PERCENT: u64 = 70;
 /// Share of the budget above which a leader drops the log that it keeps for slow members, in percent. Below it, the
 /// refusal of new tasks lets them catch up. Without that pause, each snapshot could be outdated when it has arrived.
 const SHORT_PERCENT: u64 = 80;
+
+/// Share of the budget at which the [margin](crate::Overdraft) behind [`CRITICAL_PERCENT`] ends, in percent.
+const EXHAUSTED_PERCENT: u64 = 90;
 
 /// An alarm clears this far below its limit, in percent of the budget, so that it does not come and go.
 const MARGIN_PERCENT: u64 = 5;
@@ -77,6 +82,15 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     if has_changed {
         state.health.suspect_lack_of_memory();
         report_to_all(state);
+    }
+}
+
+impl HealthState {
+    pub(crate) fn memory_overdraft(&self) -> Overdraft {
+        let percent = self.memory_budget.load(Ordering::Relaxed) / 100;
+        let needed = self.memory().unwrap_or(0) + self.reserved_memory.load(Ordering::Relaxed);
+        let margin = percent * (EXHAUSTED_PERCENT - CRITICAL_PERCENT);
+        Overdraft { used: if margin > 0 { needed.saturating_sub(percent * CRITICAL_PERCENT) } else { 0 }, margin }
     }
 }
 

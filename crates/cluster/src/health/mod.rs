@@ -12,6 +12,7 @@ pub(crate) mod exchange;
 mod members;
 pub(crate) mod memory;
 pub(crate) mod monitor;
+pub(crate) mod overdraft;
 pub(crate) mod report;
 mod stalls;
 pub(crate) mod state;

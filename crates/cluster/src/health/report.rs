@@ -13,6 +13,7 @@ use replica::triage::Vitals;
 use replica::{Configuration, Member, Progress, ShardStatus};
 
 use crate::health::alarms::{Alarm, AlarmKind};
+use crate::health::overdraft::{Overdraft, Overdrafts};
 use crate::status::Stage;
 
 /// Maximum length of a list in a report. A report with a longer list is malformed.
@@ -105,6 +106,8 @@ pub(crate) struct Diagnosis {
     pub(crate) memory: Option<u64>,
     /// See [`replica::Replica::digests`].
     pub(crate) digests: Vec<Digests>,
+    /// Absent before version 0.6.
+    pub(crate) overdrafts: Option<Overdrafts>,
 }
 
 impl Diagnosis {
@@ -205,6 +208,10 @@ impl Report {
                 bytes.put_u64(*digest);
             }
         }
+        for Overdraft { used, margin } in diagnosis.overdrafts.iter().flat_map(|of| [of.memory, of.disk]) {
+            bytes.put_varint(used);
+            bytes.put_varint(margin);
+        }
         bytes
     }
 
@@ -268,6 +275,10 @@ impl Report {
         for _ in 0..if reader.is_empty() { 0 } else { count(&mut reader)? } {
             let digests = (0..count(&mut reader)?).map(|_| Ok((Index(reader.varint()?), reader.u64()?)));
             diagnosis.digests.push(digests.collect::<Result<_, Malformed>>()?);
+        }
+        if !reader.is_empty() {
+            let mut next = || Ok(Overdraft { used: reader.varint()?, margin: reader.varint()? });
+            diagnosis.overdrafts = Some(Overdrafts { memory: next()?, disk: next()? });
         }
         // Newer versions may append fields.
         let report = Report {
@@ -383,13 +394,18 @@ mod tests {
         };
         let alarms = Alarm::LATER.map(|alarm| (alarm, alarm.name().to_owned(), Millis(7))).to_vec();
         let digests = vec![Digests::from([(Index(9), u64::MAX)]), Digests::new()];
-        let diagnosis = Diagnosis { findings, alarms, sync: Some(Millis(8)), memory: Some(1 << 30), digests };
+        let (memory, disk) = (Overdraft { used: 9, margin: 10 }, Overdraft { used: 0, margin: 1 << 30 });
+        let overdrafts = Some(Overdrafts { memory, disk });
+        let diagnosis =
+            Diagnosis { findings, alarms, sync: Some(Millis(8)), memory: Some(1 << 30), digests, overdrafts };
         let bytes = report.encode(&diagnosis);
         let whole = Ok((report.clone(), diagnosis.clone()));
         assert_eq!(Report::decode(&bytes), whole);
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
         assert_eq!(Report::decode(&later), whole, "a newer version may append fields");
         let read = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok());
+        let diagnosis = Diagnosis { overdrafts: None, ..diagnosis };
+        let without_overdrafts = (report.clone(), diagnosis.clone());
         let diagnosis = Diagnosis { digests: Vec::new(), ..diagnosis };
         let without_digests = (report.clone(), diagnosis.clone());
         let findings = Findings { snapshot_bytes: None, ..diagnosis.findings };
@@ -397,7 +413,7 @@ mod tests {
         let older = (Report { measured: Measured::default(), notes: Arc::default(), ..report }, diagnosis);
         assert_eq!(
             read.collect::<Vec<_>>(),
-            [older, without_digests],
+            [older, without_digests, without_overdrafts],
             "only the report of an older version is shorter"
         );
         assert!(!is_late(Millis(10), Millis(5)) && is_late(Millis(11), Millis(5)));

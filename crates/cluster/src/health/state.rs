@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use base::Mono;
+use base::{Mono, ShardId};
 use parking_lot::Mutex;
 use replica::digests::Digests;
 use replica::time::Agreement;
@@ -36,6 +36,11 @@ pub(crate) struct HealthState {
     pub(crate) digests: Mutex<Vec<Digests>>,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
+    /// The limit of `space-low` and the size of SQLite's logs at that check, in bytes.
+    pub(super) low_bytes: AtomicU64,
+    pub(crate) sqlite_log_bytes: AtomicU64,
+    /// See [`storage::checkpoint::Checkpoint::kept_bytes`].
+    pub(crate) kept_bytes: Mutex<BTreeMap<ShardId, u64>>,
     /// The disk space that the last offered snapshot needs, in bytes, if this node lacked it.
     pub(crate) refused_snapshot: Mutex<Option<u64>>,
     /// Other measurements of the disk at the last check.
@@ -49,6 +54,8 @@ pub(crate) struct HealthState {
     /// See [`crate::Handle::reserve`].
     pub(crate) reserved_memory: AtomicU64,
     pub(crate) reserved_disk: AtomicU64,
+    /// See [`crate::Handle::expect_disk_use`].
+    pub(crate) expected_disk: AtomicU64,
     /// A member may be short of memory. Changes only while `reports` is locked.
     pub(super) may_lack_memory: AtomicBool,
     /// This node must free memory, although the cluster refuses new tasks already.
@@ -73,11 +80,6 @@ impl HealthState {
     /// includes the time that the report took to arrive.
     pub(crate) fn skews(&self) -> BTreeMap<u64, i64> {
         self.skews.lock().clone()
-    }
-
-    /// The space of the disk, with what is reserved counted as used.
-    pub(crate) fn unreserved(&self, space: Space) -> Space {
-        Space { free: space.free.saturating_sub(self.reserved_disk.load(Ordering::Relaxed)), ..space }
     }
 
     pub(crate) fn memory(&self) -> Option<u64> {

@@ -206,6 +206,8 @@ pub struct Limits {
     pub waiters_max: usize,
     /// Waiting requests of one tenant on this node.
     pub waiters_per_tenant_max: usize,
+    /// The disk space that a task reserves for its result at most, in bytes.
+    pub result_reserve_bytes: u64,
     /// Live tasks per shard. 0 means no limit.
     pub live_tasks_max: u64,
     /// Rate of a bulk operation, in tasks per second.

@@ -120,8 +120,8 @@ pub(super) fn problem(refused: &Refused) -> Box<Problem> {
         }
         Refused::NotAdmitted(_) => Problem {
             hint: Some(
-                "start the node without a cluster, and check that this node can reach its peer address \
-                 (--raft-advertise)"
+                "start the node without a cluster and with this cluster's --shards, and check that this node can reach \
+                 its peer address (--raft-advertise)"
                     .into(),
             ),
             ..problem

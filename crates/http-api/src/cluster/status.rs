@@ -104,9 +104,14 @@ pub(super) async fn render_metrics(state: &HttpState, shards: &Shards, reader: O
     render_rate_limits(&mut text, &state.rate_limits);
     render_traces(&mut text, &state.traces);
     render_webhooks(&mut text, &state.metrics.calls, state.settings.metrics_commands_max);
-    let Some(reader) = reader else { return Some(text) };
-    queues.retain(|queue| reader.may_in(Action::Read, &queue.command));
-    Some(observe::metrics::of_tenant(&text, &reader.tenant, &queues))
+    if let Some(reader) = reader {
+        queues.retain(|queue| reader.may_in(Action::Read, &queue.command));
+        text = observe::metrics::of_tenant(&text, &reader.tenant, &queues);
+    }
+    if reader.is_none_or(|reader| reader.may_in_all(Action::Read)) {
+        state.metrics.render_usage(&mut text, &shards.admission().account(), reader.map(|reader| &*reader.tenant));
+    }
+    Some(text)
 }
 
 /// Reloads the files with certificates and tokens, and the log levels.

@@ -1,13 +1,16 @@
 //! Routes of values with an expiry. Keys are in the bodies, because a read has many.
 
 use api::ApiResult;
-use api::v1::values::{DeleteValuesBody, PutValueBody, ReadMembersBody, ReadValuesBody, StoredValues, ValueWritten};
+use api::v1::values::{
+    CleanUpValuesBody, DeleteValuesBody, PutValueBody, ReadMembersBody, ReadValuesBody, StoredValues, ValueWritten,
+    ValuesCleanedUp,
+};
 use auth::Action;
 use hyper::Method;
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::reads::reply;
+use crate::reads::{check_parameters, reply};
 use crate::reply::Reply;
 use crate::route::{ResponseBody, Route};
 
@@ -32,6 +35,13 @@ pub(crate) fn routes() -> Vec<Route> {
             .named("deleteValues", "Delete a value, or members of a set")
             .takes::<DeleteValuesBody<'_>>()
             .responds(204, ResponseBody::Nothing),
+        Route::new(Method::POST, "/v1/codeq/admin/values/cleanup", Action::Administer, |ctx, call, _| {
+            Box::pin(clean_up(ctx, call))
+        })
+        .named("cleanUpValues", "Delete values before they expire")
+        .audited("values")
+        .takes::<CleanUpValuesBody<'_>>()
+        .returns::<ValuesCleanedUp>(200),
     ]
 }
 
@@ -49,6 +59,11 @@ async fn delete(ctx: &Context, call: &Call) -> ApiResult<Reply> {
     ctx.redirects.check(call, body.key.as_deref().map(|key| values.shard_of(call.caller(), key)))?;
     let position = values.delete(call.caller(), &body).await?;
     Ok(Reply::empty(204).at(position))
+}
+
+async fn clean_up(ctx: &Context, call: &Call) -> ApiResult<Reply> {
+    check_parameters(call)?;
+    Ok(Reply::of(200, &ctx.service.values.clean_up(call.caller(), &call.required_json()?).await?))
 }
 
 async fn read(ctx: &Context, call: &Call) -> ApiResult<Reply> {

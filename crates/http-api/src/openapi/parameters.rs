@@ -163,15 +163,11 @@ fn named(key: &str) -> Vec<Value> {
             all.push(query("limit", integer(1, 100), "Maximum number of queues."));
             all
         }
-        "ifMatch" => {
-            let mut header = query("If-Match", pattern("^[0-9]+$"), "The version that the policy must have.");
-            header["in"] = json!("header");
-            vec![header]
-        }
-        "worker" => {
-            let mut header = query("Codeq-Worker", text(), "The process, such as `host=web-1, slots=8, run=5f3a9c01`.");
-            header["in"] = json!("header");
-            vec![header]
+        "ifMatch" => vec![header("If-Match", pattern("^[0-9]+$"), "The version that the policy must have.")],
+        "worker" => vec![header("Codeq-Worker", text(), "The process, such as `host=web-1, slots=8, run=5f3a9c01`.")],
+        "successor" => {
+            let about = "The id of the leased task whose work this continues, a space, and its lease token.";
+            vec![header("Codeq-Successor-Of", text(), about)]
         }
         "deletionPolicy" => {
             let mut required = query("deletionPolicy", choice(&["Delete"]), "Confirms the deletion.");
@@ -221,6 +217,12 @@ fn named(key: &str) -> Vec<Value> {
 fn query(name: &str, schema: Value, description: &str) -> Value {
     let mut parameter = json!({"name": name, "in": "query", "description": description});
     parameter["schema"] = schema;
+    parameter
+}
+
+fn header(name: &str, schema: Value, description: &str) -> Value {
+    let mut parameter = query(name, schema, description);
+    parameter["in"] = json!("header");
     parameter
 }
 

@@ -33,6 +33,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("createTask", "Create a task")
         .large_body()
         .quota(Quota::CreateTask)
+        .query(&["successor"])
         .takes::<CreateBody<'_>>()
         .returns::<Task<'_>>(202),
         Route::new(Method::POST, "/v1/codeq/tasks/batch", Action::Create, |ctx, call, _| {
@@ -41,6 +42,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("createTasks", "Create several tasks")
         .large_body()
         .quota(Quota::CreateTask)
+        .query(&["successor"])
         .takes::<CreateBatchBody<'_>>()
         .returns::<CreatedTasks<'_>>(200),
     ]
@@ -55,6 +57,7 @@ async fn create(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> Ap
     let create = creator.check(call.caller(), task, &trace_context(call))?;
     creator.check_running()?;
     redirects.check(call, creator.shards_of(&create))?;
+    let create = creator.succession(call.caller(), successor_of(call)).await.mark(create);
     let (position, result) = creator.create(call.caller(), &create).await?;
     Ok(created(&create, position, &result, &call.warnings))
 }
@@ -83,7 +86,7 @@ async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Cal
         Some(format!("{key}#{index}"))
     };
     let keys: Vec<Option<String>> = tasks.iter().enumerate().map(derived_key).collect();
-    let trace = trace_context(call);
+    let (trace, succession) = (trace_context(call), creator.succession(caller, successor_of(call)).await);
     let mut creations = Creations::default();
     let mut creates = Vec::with_capacity(tasks.len());
     for (index, (body, key)) in tasks.iter().zip(&keys).enumerate() {
@@ -92,7 +95,9 @@ async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Cal
             outside_batch(body, warnings)?;
             let task = NewTask::of_body(body, warnings)?;
             let payload = task.payload.or(Some(b"null"));
-            creator.check(caller, NewTask { payload, request_key: key.as_deref(), ..task }, &trace)
+            creator
+                .check(caller, NewTask { payload, request_key: key.as_deref(), ..task }, &trace)
+                .map(|create| succession.mark(create))
         });
         creates.push(checked.as_ref().ok().cloned());
         match checked {
@@ -125,6 +130,10 @@ fn created_task<'a>(create: &'a Create<'_>, result: &'a CreateResult) -> Created
         CreateResult::New(created) => CreatedTask { task: wire::created(create, created), replayed: false },
         CreateResult::Replayed(first) => CreatedTask { task: wire::task(first), replayed: true },
     }
+}
+
+fn successor_of(call: &Call) -> Option<&str> {
+    headers::first(&call.head.headers, "codeq-successor-of").map(|value| value.to_str().unwrap_or_default())
 }
 
 /// Returns the trace context in the headers of a request.

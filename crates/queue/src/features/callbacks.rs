@@ -74,6 +74,12 @@ impl Callbacks {
         self.all.len()
     }
 
+    /// Returns the tenant of each callback, and the size of its texts and its record.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Arc<str>, usize)> {
+        let record = |callback: &Callback| callback.record.as_deref().map_or(0, <[u8]>::len);
+        self.all.values().map(move |one| (&one.tenant, one.url.len() + one.error.len() + record(one)))
+    }
+
     /// Adds a callback, from a checkpoint or a new one.
     fn insert(&mut self, callback: Callback) {
         let id = callback.id();

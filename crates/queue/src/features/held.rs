@@ -201,6 +201,10 @@ impl HeldTasks {
         HeldUsage { tasks: self.tasks.len() as u64, bytes: self.bytes }
     }
 
+    pub(crate) fn usages(&self) -> impl Iterator<Item = (&Arc<str>, HeldUsage)> {
+        self.tenants.iter().map(|(tenant, lines)| (tenant, lines.usage))
+    }
+
     pub(crate) fn usage_of(&self, tenant: &str) -> HeldUsage {
         self.tenants.get(tenant).map(|lines| lines.usage).unwrap_or_default()
     }

@@ -90,10 +90,6 @@ impl Schedules {
         self.usage.keys()
     }
 
-    pub(crate) fn bytes(&self) -> usize {
-        self.usage.values().map(|usage| usage.bytes).sum()
-    }
-
     pub(crate) fn count(&self) -> usize {
         self.all.len()
     }

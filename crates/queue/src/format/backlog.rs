@@ -32,6 +32,9 @@ pub(crate) struct Sizes {
     pub(crate) extras: u64,
     /// The number of tasks that have an error.
     pub(crate) errors: u64,
+    /// The number of tasks that reserve results by their size, and what they reserve beyond the result of any task.
+    pub(crate) reserving: u64,
+    pub(crate) results: u64,
 }
 
 impl Sizes {
@@ -41,13 +44,17 @@ impl Sizes {
         self.payloads = combine(self.payloads, other.payloads);
         self.extras = combine(self.extras, other.extras);
         self.errors = combine(self.errors, other.errors);
+        self.reserving = combine(self.reserving, other.reserving);
+        self.results = combine(self.results, other.results);
     }
 }
 
 impl QueueSums {
     pub(crate) fn put(&self, row: &mut RowWriter<'_>) {
         let backlog = self.backlog.iter().flat_map(|Backlog { waiting, retrying, sizes }| {
-            waiting.iter().copied().chain([*retrying, sizes.tasks, sizes.payloads, sizes.extras, sizes.errors])
+            let sums = [*retrying, sizes.tasks, sizes.payloads, sizes.extras, sizes.errors];
+            let reserves = (sizes.reserving > 0).then_some([sizes.reserving, sizes.results]);
+            waiting.iter().copied().chain(sums).chain(reserves.into_iter().flatten())
         });
         put_numbers(backlog, row);
         put_numbers(self.dead.iter().flat_map(|(slice, count)| [u64::from(*slice), *count]), row);
@@ -60,7 +67,14 @@ impl QueueSums {
             sums.backlog = Some(Backlog {
                 waiting: (0..PRIORITIES + 2).map(|_| r.varint()).collect::<Result<_, _>>()?,
                 retrying: r.varint()?,
-                sizes: Sizes { tasks: r.varint()?, payloads: r.varint()?, extras: r.varint()?, errors: r.varint()? },
+                sizes: Sizes {
+                    tasks: r.varint()?,
+                    payloads: r.varint()?,
+                    extras: r.varint()?,
+                    errors: r.varint()?,
+                    reserving: added(&mut r)?,
+                    results: added(&mut r)?,
+                },
             });
         }
         r.finish()?;
@@ -80,6 +94,10 @@ fn put_numbers(numbers: impl Iterator<Item = u64>, row: &mut RowWriter<'_>) {
     let mut bytes = Vec::new();
     numbers.for_each(|number| bytes.put_varint(number));
     row.added(if bytes.is_empty() { Value::Null } else { Value::Blob(&bytes) });
+}
+
+fn added(r: &mut Reader<'_>) -> Result<u64, Malformed> {
+    if r.is_empty() { Ok(0) } else { r.varint() }
 }
 
 fn added_bytes<'a>(row: &mut RowReader<'a>) -> Result<&'a [u8], Malformed> {

@@ -48,6 +48,8 @@ pub(crate) struct ShardRow {
     pub(crate) time_doubt: Millis,
     /// The entry with [`crate::Op::AdoptRules`], if the data before it comes from version 0.4 or earlier.
     pub(crate) from_0_4_before: Option<Index>,
+    /// That entry in any case.
+    pub(crate) adopted_in: Option<Index>,
 }
 
 impl ShardRow {
@@ -78,6 +80,7 @@ impl ShardRow {
             row.added_number(self.digest);
             row.added_number(Some(self.time_doubt.0).filter(|doubt| *doubt > 0));
             row.added_number(self.from_0_4_before.map(|index| index.0));
+            row.added_number(self.adopted_in.map(|index| index.0));
         });
     }
 
@@ -114,6 +117,7 @@ impl ShardRow {
             digest: r.added_number()?,
             time_doubt: Millis(r.added_number()?.unwrap_or(0)),
             from_0_4_before: r.added_number()?.map(Index),
+            adopted_in: r.added_number()?.map(Index),
         })
     }
 }

@@ -174,7 +174,7 @@ pub(crate) const TABLES: &[Table] = &[
             first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
             conserving INTEGER NULL, forgotten_sessions INTEGER NULL, paging_head INTEGER NULL,
             value_version INTEGER NULL, value_expiry INTEGER NULL, last_message INTEGER NULL, outages INTEGER NULL,
-            digest INTEGER NULL, time_doubt INTEGER NULL, from_0_4_before INTEGER NULL,
+            digest INTEGER NULL, time_doubt INTEGER NULL, from_0_4_before INTEGER NULL, adopted_in INTEGER NULL,
         },
         indexes: &[],
     },
@@ -307,10 +307,15 @@ pub(crate) const TABLES: &[Table] = &[
     Table {
         name: "value_contents",
         sliced: false,
-        columns: columns! { tenant TEXT NULL, name TEXT NULL, member TEXT NULL, content TEXT NULL },
+        columns: columns! { tenant TEXT NULL, name TEXT NULL, member TEXT NULL, content TEXT NULL, written_at INTEGER NULL },
         indexes: &[],
     },
-    Table { name: "value_usage", sliced: false, columns: columns! { bytes INTEGER NULL }, indexes: &[] },
+    Table {
+        name: "value_usage",
+        sliced: false,
+        columns: columns! { bytes INTEGER NULL, tenant TEXT NULL },
+        indexes: &[],
+    },
 ];
 
 /// SQL expression for the id of a row's task, as clients see it.

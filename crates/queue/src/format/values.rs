@@ -2,7 +2,7 @@
 
 use base::codec::{Malformed, Reader, Write};
 use base::rows::{Row, RowWriter, Value};
-use base::{LeaseTime, Millis};
+use base::{LeaseTime, Millis, ScheduleTime};
 
 use crate::format::batches::list;
 use crate::format::fields::flag;
@@ -66,13 +66,14 @@ pub fn read_content(row: &[u8], id: ValueId) -> Option<(Option<&str>, &[u8])> {
 
 impl<'a> PutValue<'a> {
     /// Returns the row of its content.
-    pub(crate) fn content(&self) -> Vec<u8> {
+    pub(crate) fn content(&self, written_at: Option<ScheduleTime>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.bytes());
         let mut row = RowWriter::new(&mut bytes);
         row.text(self.tenant);
         row.text(self.key);
         row.maybe_text(self.member.unwrap_or_default());
         row.readable(self.value);
+        row.added_number(written_at.map(|time| time.0));
         bytes
     }
 

@@ -1,35 +1,38 @@
 //! What a shard contributes to admission: its pressure, its usage, and whether an operation is a repeat.
 
 use crate::features::list::Features;
+use crate::format::backlog::Sizes;
 use crate::format::codec;
 use crate::format::create::plain_creation;
 use crate::rules::lease::leased_slot;
 use crate::rules::limits::queue_refusal;
-use crate::state::bindings::KEY_BYTES;
-use crate::state::paging::{REDRIVABLE_BYTES, Scope};
+use crate::state::paging::Scope;
+use crate::state::queue::QUEUES_MAX;
 use crate::task::store::TaskStore;
 use crate::types::admission::{
-    Demand, Footprint, Occupant, Pressure, ShardUsage, Shortage, Storage, TASK_BYTES, admit,
+    Demand, Level, Pressure, RESERVED_RESULT_BYTES, ShardUsage, Shortage, Storage, TASK_BYTES, admit,
 };
 use crate::types::batches::BatchOp;
 use crate::types::op::Op;
+use crate::types::queue_policy::QueuePolicy;
 use crate::types::rejection::Rejection;
 use crate::types::schedules::{ScheduleOp, TaskSchedule};
-use crate::types::session::SESSION_BYTES;
 
-/// The memory that a waiting task of a batch counts beyond its own size, in bytes. All can start at once, and then take
-/// this much in their queues.
-const WAITING_TASK_BYTES: u64 = 256;
-
-/// An estimate of the row of an idempotency key with its index entries, in bytes.
-const STORED_KEY_BYTES: u64 = 110;
-
-/// The limits of this node for one shard. They are not replicated. 0 means no limit.
+/// The limits of this node for one shard. They are not replicated.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct NodeLimits {
+    /// 0 means no limit.
     pub(crate) live_tasks: u64,
-    /// The size of the waiting tasks of the batches in memory, in bytes.
-    pub(crate) batch_bytes: u64,
+    /// Maximum size of the result that a task reserves, in bytes.
+    pub(crate) result_bytes: Option<u64>,
+}
+
+impl NodeLimits {
+    /// Limits the `bytes` that some tasks reserve for results beyond [`RESERVED_RESULT_BYTES`].
+    pub(super) fn capped(self, bytes: u64, of: Sizes) -> u64 {
+        let each = self.result_bytes.unwrap_or(u64::MAX).saturating_sub(RESERVED_RESULT_BYTES as u64);
+        bytes.min(each.saturating_mul(of.reserving))
+    }
 }
 
 /// The room in a shard, as this node sees it.
@@ -47,15 +50,15 @@ impl Capacity<'_> {
         let op = codec::decode(operation).ok()?;
         if let Op::PutValue(put) = op {
             // The tasks of a tenant at its quota must still end, so only its values count here.
-            let most = pressure.reached_quota.filter(|most| self.features.values.bytes_of(put.tenant) >= *most)?;
+            let most = pressure.quota.filter(|(_, most)| self.features.values.bytes_of(put.tenant) >= *most)?.1;
             return Some(Rejection::StorageQuota { most });
         }
         reached_limit(op.demand(), &pressure).filter(|_| !self.is_repeat(&op))
     }
 
-    /// Returns why the shard has no room for a task of this tenant.
-    pub(crate) fn refusal_for(&self, tenant: &str) -> Option<Rejection> {
-        reached_limit(Demand::AddsTasks, &self.pressure(Some(tenant)))
+    /// Returns why the shard has no room for a demand of this tenant.
+    pub(crate) fn refusal_for(&self, tenant: &str, demand: Demand) -> Option<Rejection> {
+        reached_limit(demand, &self.pressure(Some(tenant)))
     }
 
     /// Returns why the task of a schedule would be refused now, by the shard, its queue or the limits of batches.
@@ -63,24 +66,20 @@ impl Capacity<'_> {
         let create = plain_creation(&schedule.task).expect("a schedule stores a creation");
         let of_batch = self.features.observers.batches.check_new(create.tenant).err();
         let of_batch = of_batch.filter(|_| schedule.task().starts_batch());
-        self.refusal_for(create.tenant).or(of_batch).or_else(|| queue_refusal(self.store, &schedule.task))
+        let of_shard = self.refusal_for(create.tenant, Demand::AddsTasks);
+        of_shard.or(of_batch).or_else(|| queue_refusal(self.store, &schedule.task))
     }
 
     fn pressure(&self, tenant: Option<&str>) -> Pressure {
-        let is_reached = |used: u64, most: u64| most > 0 && used >= most;
-        let batches = self.features.observers.batches.usage();
-        let held = self.features.held.usage();
-        let waiting_bytes =
-            batches.bytes as u64 + held.bytes + (batches.waiting as u64 + held.tasks) * WAITING_TASK_BYTES;
+        let (tasks, most) = (self.store.tasks().len() as u64, self.limits.live_tasks);
         Pressure {
-            has_most_tasks: is_reached(self.store.tasks().len() as u64, self.limits.live_tasks),
-            has_most_waiting: is_reached(waiting_bytes, self.limits.batch_bytes),
-            reached_quota: tenant.and_then(|tenant| self.stored(tenant).reached_quota()),
+            live_tasks: if most > 0 { Level::at_limit(tasks, most) } else { Level::Enough },
+            quota: tenant.and_then(|tenant| self.stored(tenant).reached_quota()),
             ..Pressure::default()
         }
     }
 
-    /// Returns whether the shard has what an operation would add, or will reject it for its task.
+    /// Returns whether the shard has or has reserved what an operation would add, or will reject it for its task.
     pub(crate) fn is_repeat(&self, op: &Op<'_>) -> bool {
         match op {
             Op::Create(create) => self.store.knows_key_of(create) && self.store.is_answered(create),
@@ -104,7 +103,17 @@ impl Capacity<'_> {
                 let own = last.filter(|log| task.lease().is_some_and(|held| held.index.0 == log.claim));
                 own.zip(*offset).is_some_and(|(log, offset)| offset.saturating_add(text.len() as u64) <= log.end())
             }),
-            Op::EndAttempt { lease, .. } => leased_slot(self.store, lease).is_err(),
+            Op::EndAttempt { lease, .. } => leased_slot(self.store, lease).ok().is_none_or(|slot| {
+                let own = self.store.tasks().sizes_of(self.store.tasks().get(slot));
+                op.demand().growth_bytes() <= RESERVED_RESULT_BYTES as u64 + self.limits.capped(own.results, own)
+            }),
+            // An operator must be able to pause and to limit the queues of a full server.
+            Op::Pause { tenant, command, .. } => self.store.queue_id(tenant, command).is_some(),
+            Op::SetPolicy(set) => self.store.queue_id(set.tenant, set.command).is_some_and(|queue| {
+                let size = |policy: &QueuePolicy| policy.fairness_weights.keys().map(|name| name.len()).sum::<usize>();
+                let before = self.store.queue_policy(queue).map_or(0, |own| size(own));
+                set.policy.as_deref().map_or(0, size) <= before
+            }),
             _ => false,
         }
     }
@@ -122,36 +131,15 @@ impl Capacity<'_> {
 
     pub(crate) fn usage(&self) -> ShardUsage {
         let (tasks, batches) = (self.store.tasks(), self.features.observers.batches.usage());
-        let [completed, failed, dead] = self.store.ended().ledger.totals();
-        let live = tasks.len() as u64 * TASK_BYTES + tasks.sizes.extras;
-        let in_memory = tasks.resident();
-        let (held_memory, due_bytes) = self.store.memory_of_paged_keys();
-        let live_memory = in_memory.tasks * TASK_BYTES + in_memory.extras + self.store.payload_memory() + held_memory;
-        let located = |tasks: u64| tasks.min(self.store.ended().redrivable.len() as u64) * REDRIVABLE_BYTES;
-        let sessions = self.store.session_usage();
-        let held = self.features.held.usage();
-        let resident = batches.bytes as u64 + held.bytes + (batches.tasks as u64 + held.tasks) * TASK_BYTES;
+        let (in_memory, held) = (tasks.resident(), self.features.held.usage());
         let dormant = self.features.observers.batches.dormant_bytes().values().sum::<usize>() as u64;
-        let copied = self.features.observers.batches.copied_bytes();
-        let (keys, resident_keys) = self.store.key_counts();
-        let both = |bytes| Footprint { memory: bytes, disk: bytes };
+        let result_bytes = self.limits.capped(tasks.sizes.results, tasks.sizes);
+        let of_shard = reached_limit(Demand::StartsTasks, &self.pressure(None));
+        let of_queues = (tasks.queues().len() >= QUEUES_MAX).then_some(Rejection::TooManyQueues);
         ShardUsage {
-            occupants: vec![
-                (Occupant::LiveTasks, Footprint { memory: live_memory, disk: live + tasks.sizes.payloads }),
-                (
-                    Occupant::EndedTasks,
-                    Footprint { memory: located(failed.tasks), disk: completed.bytes + failed.bytes },
-                ),
-                (Occupant::DeadLetters, Footprint { memory: located(dead.tasks), disk: dead.bytes }),
-                (Occupant::Batches, Footprint { memory: resident, disk: resident + dormant + copied }),
-                (Occupant::Keys, Footprint { memory: resident_keys * KEY_BYTES, disk: keys * STORED_KEY_BYTES }),
-                (Occupant::Schedules, both(self.features.schedules.bytes() as u64)),
-                (Occupant::Sessions, both(sessions.count * SESSION_BYTES)),
-                (Occupant::Values, self.features.values.footprint()),
-            ],
             live_tasks: tasks.len() as u64,
             paged_tasks: tasks.paged.tasks,
-            due_bytes,
+            due_bytes: self.store.memory_of_due_keys(),
             staying_tasks: self.store.staying_tasks(),
             wants_paging: self.store.wants_paging(),
             has_old_rules: !self.store.has_adopted(),
@@ -161,7 +149,13 @@ impl Capacity<'_> {
             waiting_tasks: batches.waiting as u64 + held.tasks,
             unstarted_bytes: (batches.bytes + self.features.observers.outbox.bytes) as u64 + held.bytes + dormant,
             is_conserving: self.store.is_conserving(),
-            sessions,
+            sessions: self.store.session_usage(),
+            waiting_bytes: batches.bytes as u64 + held.bytes,
+            result_bytes,
+            expected_bytes: self.limits.capped(tasks.sizes.results + tasks.expected_results, tasks.sizes)
+                - result_bytes,
+            unsaved_bytes: self.store.unsaved_bytes() + self.features.values.unsaved_bytes(),
+            reached_limit: of_shard.or(of_queues).or_else(|| self.features.observers.batches.reached_limit()),
         }
     }
 }

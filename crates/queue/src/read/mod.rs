@@ -3,6 +3,7 @@
 //! `query` and `stats` answer from memory. `listing` reads pages of tasks from checkpoints, on any thread; `groups` and
 //! `bulk_steps` build on it.
 
+mod account;
 pub mod bulk_steps;
 pub(crate) mod capacity;
 pub(crate) mod checkpoint;
@@ -21,6 +22,7 @@ pub(crate) mod row;
 pub(crate) mod stats;
 pub(crate) mod summary;
 mod text;
+pub(crate) mod values;
 mod variants;
 pub(crate) mod waiting_list;
 pub(crate) mod waiting_task;

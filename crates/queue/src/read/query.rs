@@ -137,7 +137,7 @@ pub(crate) fn answer(
             let count = outbox.undelivered(*mark);
             (Answer::Undelivered(count), (count > 0).then(|| confirmation_by(mark.to)))
         }
-        Query::Refusal(tenant) => (Answer::Refusal(capacity.refusal_for(tenant)), None),
+        Query::Refusal(tenant, demand) => (Answer::Refusal(capacity.refusal_for(tenant, *demand)), None),
         Query::Repeats(operations) => {
             let repeats = operations.iter().map(|bytes| codec::decode(bytes).is_ok_and(|op| capacity.is_repeat(&op)));
             (Answer::Repeats(repeats.collect()), None)
@@ -163,6 +163,7 @@ pub(crate) fn answer(
         }
         Query::Overdue => (Answer::Overdue(store.is_overdue()), None),
         Query::Usage => (Answer::Usage(capacity.usage()), None),
+        Query::Account(first) => (Answer::Account(capacity.account(*first)), None),
         Query::Storage(tenant) => (Answer::Storage(capacity.stored(tenant)), None),
         Query::Outbox => (Answer::Outbox(outbox.dispatches(store.ids())), None),
         Query::Policy => (Answer::Policy(*store.policy()), None),

@@ -147,8 +147,14 @@ pub(super) fn admit(
 fn new_options(store: &TaskStore, create: &Create<'_>, id: TaskId) -> Option<TaskMetadata> {
     let options = create.options.as_deref()?;
     let expires_at = options.expires_in.map(|length| store.clocks().schedule + length).or(options.expires_at);
-    let mut options =
-        TaskMetadata { expires_at, expires_in: None, absent_after_moves: None, last_attempt: None, ..options.clone() };
+    let mut options = TaskMetadata {
+        expires_at,
+        expires_in: None,
+        absent_after_moves: None,
+        is_successor: false,
+        last_attempt: None,
+        ..options.clone()
+    };
     options.resolve_batch(id);
     Some(options).filter(|options| *options != TaskMetadata::default())
 }

@@ -2,11 +2,19 @@
 
 use crate::format::codec;
 use crate::format::create::is_creation;
-use crate::types::admission::{Demand, RESERVED_RESULT_BYTES};
-use crate::types::batches::BatchOp;
+use crate::types::admission::{Demand, RESERVED_RESULT_BYTES, TASK_BYTES};
+use crate::types::batches::{AddTasks, BatchOp};
 use crate::types::op::{End, Op};
 use crate::types::outbox::OutboxOp;
 use crate::types::schedules::ScheduleOp;
+
+impl AddTasks<'_> {
+    /// Returns what the request demands, unless it is a repeat.
+    pub fn demand(&self) -> Demand {
+        let bytes = self.tasks.iter().map(|part| TASK_BYTES as usize + part.task.payload.len()).sum();
+        if self.parent.is_some() { Demand::Continues(bytes) } else { Demand::AddsToBatch }
+    }
+}
 
 impl Op<'_> {
     /// Returns whether a shard can recognise the operation as a repeat.
@@ -18,6 +26,8 @@ impl Op<'_> {
             | Op::Rewrite(_)
             | Op::Save { .. }
             | Op::Log { .. }
+            | Op::SetPolicy(_)
+            | Op::Pause { .. }
             | Op::EndAttempt { .. } => true,
             op => matches!(op, Op::Batch(_) | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_))),
         }
@@ -27,9 +37,10 @@ impl Op<'_> {
     /// shortens it to what the task has reserved.
     pub fn demand(&self) -> Demand {
         match self {
+            Op::Create(create) if create.is_successor() => Demand::Continues(create.payload.len()),
             Op::Create(_) => Demand::AddsTasks,
             Op::Schedule(ScheduleOp::Step(step)) if step.run.is_some() => Demand::AddsTasks,
-            Op::Batch(BatchOp::Add(added)) if !added.tasks.is_empty() => Demand::AddsToBatch,
+            Op::Batch(BatchOp::Add(added)) if !added.tasks.is_empty() => added.demand(),
             Op::Batch(BatchOp::Rerun(rerun)) if !rerun.definitions.is_empty() => Demand::AddsToBatch,
             Op::Outbox(OutboxOp::Deliver(delivery)) if delivery.operations.iter().any(|op| is_creation(op)) => {
                 Demand::StartsTasks
@@ -41,7 +52,8 @@ impl Op<'_> {
                 let mut demands = step.items.iter().filter_map(|item| codec::decode(item).ok()).map(|op| op.demand());
                 demands.find(|demand| *demand != Demand::Nothing).unwrap_or(Demand::Nothing)
             }
-            Op::Log { .. } => Demand::Stores,
+            Op::Log { .. } | Op::Pause { .. } | Op::SpreadIfNew { .. } => Demand::Stores,
+            Op::SetPolicy(set) if set.policy.is_some() => Demand::Stores,
             Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_)) => Demand::GrowsPayload,
             Op::SetOwned(owned) if !owned.schedules.is_empty() => Demand::GrowsPayload,
             Op::Save { values, .. } => {
@@ -68,10 +80,8 @@ impl Op<'_> {
             | Op::Discard(_)
             | Op::BulkStart(_)
             | Op::BulkSetState { .. }
-            | Op::Pause { .. }
             | Op::Resume { .. }
             | Op::SetPolicy(_)
-            | Op::SpreadIfNew { .. }
             | Op::Mirror(_)
             | Op::LimitTenant { .. }
             | Op::SetQuota { .. }

@@ -3,6 +3,7 @@
 
 use crate::format::create::{decode_creation, plain_creation};
 use crate::task::store::TaskStore;
+use crate::types::admission::GROWTH_FACTOR;
 use crate::types::batches::RoomLimit;
 use crate::types::create::Create;
 use crate::types::rejection::Rejection;
@@ -10,12 +11,22 @@ use crate::types::rejection::Rejection;
 /// Refuses a task that would exceed the limits of its queue or the quota of its tenant. A task that returns to its
 /// queue after an attempt is never refused.
 pub(crate) fn check_limits(store: &TaskStore, queue: u32) -> Result<(), Rejection> {
-    if is_full(store, queue) { Err(Rejection::QueueFull) } else { store.check_quota(queue) }
+    check_multiple(store, queue, 1)
+}
+
+/// Like [`check_limits`], for a multiple of the limits.
+fn check_multiple(store: &TaskStore, queue: u32, factor: u64) -> Result<(), Rejection> {
+    if has_multiple(store, queue, factor) { Err(Rejection::QueueFull) } else { store.check_quota(queue, factor) }
+}
+
+/// A successor replaces its task, which still counts. So it may exceed the limits.
+fn factor_of(create: &Create<'_>) -> u64 {
+    if create.is_successor() { GROWTH_FACTOR } else { 1 }
 }
 
 /// Refuses a new task that would exceed those limits, or that of its fairness key.
 pub(crate) fn check_limits_for(store: &TaskStore, queue: u32, create: &Create<'_>) -> Result<(), Rejection> {
-    check_limits(store, queue)?;
+    check_multiple(store, queue, factor_of(create))?;
     check_key_limit(store, queue, create)
 }
 
@@ -24,7 +35,7 @@ pub(crate) fn check_key_limit(store: &TaskStore, queue: u32, create: &Create<'_>
     let Some(name) = create.options.as_ref().and_then(|options| options.fairness_key.as_ref()) else { return Ok(()) };
     let most = store.queue_policy(queue).and_then(|own| own.limits.pending_per_key);
     let pending = || store.tasks().queue(queue).keyed.as_ref().map_or(0, |keyed| keyed.pending(name));
-    if most.is_some_and(|most| pending() >= most) { Err(Rejection::KeyFull) } else { Ok(()) }
+    if most.is_some_and(|most| pending() / factor_of(create) >= most) { Err(Rejection::KeyFull) } else { Ok(()) }
 }
 
 /// Returns the limit that refuses a new task of a queue.
@@ -44,8 +55,12 @@ pub(crate) fn limit_of(rejection: Rejection) -> Option<RoomLimit> {
 
 /// Returns whether a queue has its maximum of ready and delayed tasks.
 pub(crate) fn is_full(store: &TaskStore, queue: u32) -> bool {
+    has_multiple(store, queue, 1)
+}
+
+fn has_multiple(store: &TaskStore, queue: u32, factor: u64) -> bool {
     let most = store.queue_policy(queue).and_then(|own| own.limits.pending);
-    most.is_some_and(|most| store.tasks().queue(queue).pending() >= most)
+    most.is_some_and(|most| store.tasks().queue(queue).pending() / factor >= most)
 }
 
 /// Refuses a payload that is too large for its queue.
@@ -64,9 +79,11 @@ pub(crate) fn queue_refusal(store: &TaskStore, encoded: &[u8]) -> Option<Rejecti
     let needs_options = store.queue_policy(queue).is_some_and(|own| own.limits.pending_per_key.is_some());
     let create = &if needs_options { decode_creation(encoded).ok()? } else { plain };
     let checked = check_payload(store, queue, create.payload).and_then(|()| check_limits_for(store, queue, create));
-    // Apply decides on a task whose key is only in the checkpoint.
+    // Apply decides on a successor, and on a task whose key is only in the checkpoint.
     checked
         .err()
-        .filter(|_| decode_creation(encoded).is_ok_and(|create| create.last_attempt().is_none()))
+        .filter(|_| {
+            decode_creation(encoded).is_ok_and(|create| create.last_attempt().is_none() && !create.is_successor())
+        })
         .filter(|_| store.knows_key_of(create) && !store.is_repeat(queue, create) && !store.is_misplaced(queue, create))
 }

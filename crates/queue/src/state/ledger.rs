@@ -56,6 +56,12 @@ impl UsageRow {
 }
 
 impl Ledger {
+    /// Returns what each tenant has in each slice.
+    pub(crate) fn shares(&self) -> impl Iterator<Item = (&Arc<str>, RecordPlace, Usage)> {
+        let tenants = self.tenants.iter();
+        tenants.flat_map(|(tenant, shares)| shares.iter().map(move |share| (tenant, share.place, share.usage)))
+    }
+
     /// Returns the sums of completed tasks, of failed and cancelled ones, and of dead letters.
     pub(crate) fn totals(&self) -> [Usage; 3] {
         self.totals

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::Index;
 use base::machine::{NextDue, WaitKey};
 use base::map::IdMap;
 
@@ -13,10 +14,11 @@ use crate::state::extras::Extras;
 use crate::state::lanes::FullCredits;
 use crate::state::limiter::Openings;
 use crate::state::pause::Pauses;
-use crate::state::queue::{Queue, Supplier, Tenant};
+use crate::state::queue::{Queue, RECENT_RESULTS, Supplier, Tenant};
 use crate::state::queue_table::QueueTable;
 use crate::state::slab::Slab;
 use crate::state::task::{Slot, Task};
+use crate::types::admission::RESERVED_RESULT_BYTES;
 use crate::types::task::Payload;
 
 /// The live tasks of a shard, with their queues and indexes.
@@ -44,6 +46,10 @@ pub(crate) struct LiveTasks {
     /// The sums of all live tasks, and of those that are only in the checkpoint.
     pub(crate) sizes: Sizes,
     pub(crate) paged: Sizes,
+    /// The sum of [`Queue::expected_results`].
+    pub(crate) expected_results: u64,
+    /// The entry with [`crate::Op::AdoptRules`].
+    pub(crate) adopted_in: Option<Index>,
     /// Queues whose tasks more workers find than before. Claims that wait for them are not woken yet.
     pub(crate) opened: Vec<u32>,
     /// The same for tenants that have room again.
@@ -73,6 +79,8 @@ impl LiveTasks {
             storage_quotas: 0,
             sizes: Sizes::default(),
             paged: Sizes::default(),
+            expected_results: 0,
+            adopted_in: None,
             opened: Vec::new(),
             opened_tenants: Vec::new(),
             moved: Vec::new(),
@@ -172,13 +180,13 @@ impl LiveTasks {
     /// Adds a task to the usage of its queue, its tenant and the shard.
     pub(crate) fn add_usage(&mut self, slot: Slot) {
         let task = self.slab.get(slot);
-        self.change_usage(task.queue, task.sizes(), u64::saturating_add);
+        self.change_usage(task.queue, self.sizes_of(task), u64::saturating_add);
     }
 
     /// The saved sum of extras may come from a version that packs them differently, so the sums stop at 0.
     pub(crate) fn remove_usage(&mut self, slot: Slot) {
         let task = self.slab.get(slot);
-        self.change_usage(task.queue, task.sizes(), u64::saturating_sub);
+        self.change_usage(task.queue, self.sizes_of(task), u64::saturating_sub);
     }
 
     pub(crate) fn change_usage(&mut self, queue: u32, part: Sizes, combine: impl Fn(u64, u64) -> u64) {
@@ -187,8 +195,29 @@ impl LiveTasks {
         tenant.usage.tasks = combine(tenant.usage.tasks, part.tasks);
         tenant.usage.bytes = combine(tenant.usage.bytes, part.payloads);
         tenant.extra_bytes = combine(tenant.extra_bytes, part.extras);
+        self.expected_results -= queue.expected_results();
         queue.sizes.change(part, &combine);
+        self.expected_results += queue.expected_results();
         self.sizes.change(part, &combine);
+    }
+
+    pub(crate) fn sizes_of(&self, task: &Task) -> Sizes {
+        task.sizes(self.adopted_in)
+    }
+
+    /// Counts tasks of a queue that are paged out, or that return.
+    pub(crate) fn change_paged(&mut self, queue: u32, part: Sizes, combine: impl Fn(u64, u64) -> u64) {
+        self.queues[queue as usize].paged.change(part, &combine);
+        self.paged.change(part, &combine);
+    }
+
+    /// Adds a result to the recent ones of its queue.
+    pub(crate) fn note_result(&mut self, queue: u32, bytes: usize) {
+        let queue = &mut self.queues[queue as usize];
+        self.expected_results -= queue.expected_results();
+        queue.recent_results += bytes.saturating_sub(RESERVED_RESULT_BYTES) as u64;
+        queue.recent_results -= queue.recent_results.div_ceil(RECENT_RESULTS);
+        self.expected_results += queue.expected_results();
     }
 
     pub(crate) fn has_storage_quotas(&self) -> bool {

@@ -18,6 +18,9 @@ pub(crate) const REDRIVABLE_BYTES: u64 = 90;
 /// The memory that a held task keeps when it is paged out: its key in its line, and among those of its queue.
 pub(crate) const HELD_BYTES: u64 = 17;
 
+/// An estimate of the memory of a turn or a lane, in bytes.
+pub(crate) const LINE_BYTES: u64 = 150;
+
 /// Returns the memory of a live task, in bytes. Payloads have a limit of their own.
 pub(crate) fn weight(task: &Task) -> u64 {
     RESIDENT_BYTES + task.extra_bytes() as u64
@@ -40,8 +43,6 @@ pub(crate) struct Paging {
     /// All tasks that expire up to this position are in memory. `None`: all that expire.
     pub(crate) expiry_frontier: Option<Position>,
     pub(crate) removed: Removed,
-    /// The number of held tasks that are paged out.
-    pub(crate) held: u64,
     pub(crate) delayed_keyed: DelayedKeyed,
 
     /// The held tasks that the waiting entry needs, and those that further entries probably will, with their queues.

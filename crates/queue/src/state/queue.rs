@@ -31,6 +31,9 @@ pub(crate) const LIMITED_TENANTS_MAX: usize = if cfg!(test) { 100 } else { QUEUE
 /// Maximum number of tenants in a shard.
 pub(crate) const TENANTS_MAX: usize = 2 * QUEUES_MAX;
 
+/// The number of results whose average size predicts the next ones of a queue.
+pub(crate) const RECENT_RESULTS: u64 = 64;
+
 /// The tenant and the name of a queue, for records that can outlive it.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct QueueName {
@@ -50,7 +53,11 @@ pub(crate) struct Queue {
     pub(crate) delayed: Delayed,
     /// For each of those that continues on disk, what memory has of it.
     pub(crate) windows: BTreeMap<Order, Window>,
+    /// The sums of its live tasks, and of those that are only in the checkpoint.
     pub(crate) sizes: Sizes,
+    pub(crate) paged: Sizes,
+    /// A moving sum of about [`RECENT_RESULTS`] results, without what any task reserves, in bytes. Not saved.
+    pub(crate) recent_results: u64,
     pub(crate) holders: Holders,
     pub(crate) counters: Counters,
     /// The pause, if the queue is paused.
@@ -156,6 +163,18 @@ pub(crate) struct Turns {
 }
 
 impl Queue {
+    /// Returns the sums of its tasks in memory.
+    pub(crate) fn resident(&self) -> Sizes {
+        let mut sizes = self.sizes;
+        sizes.change(self.paged, u64::saturating_sub);
+        sizes
+    }
+
+    /// Returns by how much the results of its live tasks will exceed their reserves if they are like the recent ones.
+    pub(crate) fn expected_results(&self) -> u64 {
+        (self.recent_results / RECENT_RESULTS * self.sizes.reserving).saturating_sub(self.sizes.results)
+    }
+
     pub(crate) fn new(tenant: Arc<str>, command: Arc<str>, owner: u32) -> Queue {
         let wait_keys = [work_in(&tenant, &command), work_of(&tenant)];
         Queue {
@@ -167,6 +186,8 @@ impl Queue {
             delayed: Delayed::default(),
             windows: BTreeMap::new(),
             sizes: Sizes::default(),
+            paged: Sizes::default(),
+            recent_results: 0,
             holders: Holders::default(),
             counters: Counters::default(),
             pause: None,

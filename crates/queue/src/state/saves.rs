@@ -34,6 +34,8 @@ pub(crate) struct PendingRows {
     pub(crate) frozen: Option<FrozenRows>,
     /// The disk space that the next save can need until it has ended, in bytes.
     pub(crate) disk_bytes: u64,
+    /// The size of the new rows of the next save and of the last one, in bytes.
+    pub(crate) row_bytes: [u64; 2],
     /// The memory of the live tasks that can be paged out only after the next save, in bytes.
     pub(crate) live_bytes: u64,
     /// The number of the latest save. It wraps around, which can only keep a task in memory for another sweep.
@@ -46,6 +48,7 @@ const PAGE_BYTES: u64 = 4 << 10;
 impl PendingRows {
     /// Counts a new row with texts of this size. It is written to SQLite's log, and then to the file.
     pub(crate) fn count_insertion(&mut self, bytes: usize) {
+        self.row_bytes[0] += TASK_BYTES + bytes as u64;
         self.disk_bytes += 2 * (TASK_BYTES + bytes as u64);
     }
 

@@ -154,6 +154,10 @@ impl Sessions {
         self.removed.push(session.row);
     }
 
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&Arc<str>, u64)> {
+        self.of_tenants.iter().map(|(tenant, sessions)| (tenant, sessions.len() as u64))
+    }
+
     pub(crate) fn usage(&self) -> SessionUsage {
         SessionUsage {
             count: self.uses.len() as u64,

@@ -25,6 +25,15 @@ impl QueueParts {
         self.rows.values()
     }
 
+    /// Returns the number of spread queues of each tenant.
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&Arc<str>, u64)> {
+        self.keys.iter().map(|(tenant, names)| (tenant, names.len() as u64))
+    }
+
+    pub(crate) fn count_of(&self, tenant: &str) -> usize {
+        self.keys.get(tenant).map_or(0, BTreeMap::len)
+    }
+
     pub(crate) fn get(&self, tenant: &str, command: &str) -> Option<&Arc<QueuePart>> {
         self.rows.get(self.keys.get(tenant)?.get(command)?)
     }

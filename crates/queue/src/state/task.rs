@@ -9,7 +9,9 @@ use crate::state::dirty::SaveState;
 use crate::state::extras::{Extras, Reports};
 use crate::state::packed::Field;
 use crate::state::wait_keys::hash;
+use crate::types::admission::{RESERVED_RESULT_BYTES, RESERVED_RESULT_BYTES_MAX};
 use crate::types::id::LeaseToken;
+use crate::types::id::TaskKey;
 use crate::types::options::TaskMetadata;
 use crate::types::task::Payload;
 use crate::types::task_state::State;
@@ -137,9 +139,13 @@ impl Task {
     }
 
     /// Returns what the task adds to the sums of its queue.
-    pub(crate) fn sizes(&self) -> Sizes {
+    /// Tasks from before the entry with [`crate::Op::AdoptRules`] keep the reserve with which they were admitted.
+    pub(crate) fn sizes(&self, adopted_in: Option<Index>) -> Sizes {
         let (payloads, extras) = (self.payload.len() as u64, self.extra_bytes() as u64);
-        Sizes { tasks: 1, payloads, extras, errors: self.has(Field::LastError).into() }
+        let reserving = u64::from(adopted_in.is_some_and(|adopted| TaskKey(self.key).index() > adopted));
+        let result = self.payload.len().min(RESERVED_RESULT_BYTES_MAX).saturating_sub(RESERVED_RESULT_BYTES) as u64;
+        let errors = self.has(Field::LastError).into();
+        Sizes { tasks: 1, payloads, extras, errors, reserving, results: reserving * result }
     }
 
     pub(crate) fn history(&self) -> &[u8] {

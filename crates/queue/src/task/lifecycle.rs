@@ -324,6 +324,7 @@ impl TaskStore {
         if state == State::Completed {
             TaskMetadata::forget_saved(&mut view.options);
         }
+        result.inspect(|result| self.tasks.note_result(task.queue, result.len()));
         view.result = result.map(Arc::from);
         view.worker = None;
         view.lease_until = None;

@@ -7,7 +7,7 @@ use crate::state::task::Slot;
 use crate::task::store::TaskStore;
 use crate::types::admission::{Storage, TASK_BYTES};
 use crate::types::outcome::Outcome;
-use crate::types::queue_policy::{Quota, QuotaView};
+use crate::types::queue_policy::{Quota, QuotaView, Usage};
 use crate::types::rejection::Rejection;
 
 impl TaskStore {
@@ -36,12 +36,14 @@ impl TaskStore {
         self.tasks.quotas -= usize::from(before != Quota::default());
     }
 
-    /// Refuses a further task of a queue whose tenant has reached its quota.
-    pub(crate) fn check_quota(&self, queue: u32) -> Result<(), Rejection> {
+    /// Refuses a further task of a queue whose tenant has reached `factor` times its quota.
+    pub(crate) fn check_quota(&self, queue: u32, factor: u64) -> Result<(), Rejection> {
         if self.tasks.quotas == 0 {
             return Ok(());
         }
-        self.quota(&self.tasks.queue(queue).tenant).check_task()
+        let quota = self.quota(&self.tasks.queue(queue).tenant);
+        let usage = Usage { tasks: quota.usage.tasks / factor, bytes: quota.usage.bytes / factor };
+        QuotaView { usage, ..quota }.check_task()
     }
 
     /// Refuses to replace the payload of a live task by a larger one if its tenant has reached its quota of bytes.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::codec::Malformed;
 use base::rows::{Changes, RowSource, TableId, Unreadable, Value};
-use base::{Incarnation, ShardId};
+use base::{Incarnation, Index, ShardId};
 
 use crate::format::backlog::{Backlog, QueueSums, Sizes};
 use crate::format::record::{self, RecordPlace};
@@ -34,7 +34,10 @@ pub fn recount(rows: &mut dyn RowSource, changes: &mut Changes) -> Result<u64, U
     let mut queues = Tallies::new();
     rows.for_each(LIVE, &mut |_, key, row| {
         let LiveRow { tenant, command, task, .. } = LiveRow::read(key as u64, row)?;
-        queues.entry(Arc::new(QueueName { tenant: tenant.into(), command: command.into() })).or_default().add(&task);
+        queues
+            .entry(Arc::new(QueueName { tenant: tenant.into(), command: command.into() }))
+            .or_default()
+            .add(&task, shard_row.adopted_in);
         Ok(())
     })?;
     let live_tasks: u64 = queues.values().map(|tally| tally.sizes.tasks).sum();
@@ -60,8 +63,8 @@ struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, task: &Task) {
-        self.sizes.change(task.sizes(), u64::saturating_add);
+    fn add(&mut self, task: &Task, adopted_in: Option<Index>) {
+        self.sizes.change(task.sizes(adopted_in), u64::saturating_add);
         let order = match task.stage {
             Stage::Ready { .. } | Stage::Held => Order::Ready(task.priority),
             Stage::Delayed(Due::Lease(_)) => Order::Lease,

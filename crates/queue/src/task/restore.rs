@@ -58,6 +58,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.tasks.due.outages = row.outages;
         store.time_doubt = row.time_doubt;
         store.from_0_4_before = row.from_0_4_before;
+        store.tasks.adopted_in = row.adopted_in;
         (store.has_adopted, store.events.digest) = (row.digest.is_some(), row.digest.unwrap_or(0));
         store.ids.epochs.clear();
         Ok(())

@@ -54,6 +54,12 @@ impl TaskStore {
         (frees_much && writes_little_else) || self.has_unsaved_share(2)
     }
 
+    /// Returns the size of the new rows that no finished save has, in bytes.
+    pub(crate) fn unsaved_bytes(&self) -> u64 {
+        let [recent, saving] = self.saves.row_bytes;
+        recent + if self.saves.frozen.is_some() { saving } else { 0 }
+    }
+
     /// Returns whether the next save needs all the room that it may have.
     pub(crate) fn is_save_overdue(&self) -> bool {
         self.has_unsaved_share(1)
@@ -97,6 +103,7 @@ impl TaskStore {
         self.ended.recent.reserve(self.ended.saving.len().min(2 * EARLY_SAVE_ENDED_MIN));
         self.ended.recent_bytes = 0;
         self.saves.disk_bytes = 0;
+        self.saves.row_bytes = [0, self.saves.row_bytes[0]];
         self.saves.live_bytes = 0;
         self.saves.number = self.saves.number.wrapping_add(1);
         self.paging.on_freeze();
@@ -252,6 +259,7 @@ impl TaskStore {
             digest: self.digest(),
             time_doubt: self.time_doubt,
             from_0_4_before: self.from_0_4_before,
+            adopted_in: self.tasks.adopted_in,
         }
     }
 

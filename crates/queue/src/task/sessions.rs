@@ -72,6 +72,11 @@ impl TaskStore {
         self.sessions.usage()
     }
 
+    /// Returns the number of sessions of each tenant.
+    pub(crate) fn session_counts(&self) -> impl Iterator<Item = (&std::sync::Arc<str>, u64)> {
+        self.sessions.counts()
+    }
+
     /// Records the new task of a session key.
     pub(super) fn add_to_session(&mut self, queue: u32, key: &SessionKey, checksum: u32, task: u64) {
         self.first_session_task.get_or_insert(task);

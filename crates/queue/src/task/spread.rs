@@ -6,7 +6,7 @@ use crate::task::store::TaskStore;
 use crate::types::create::Create;
 use crate::types::rejection::Rejection;
 use crate::types::signal::Signal;
-use crate::types::spread::{QueuePart, SPREAD_QUEUES_MAX, SessionMarks, Spread};
+use crate::types::spread::{QueuePart, SPREAD_QUEUES_MAX, SPREAD_SHARE, SessionMarks, Spread};
 
 impl TaskStore {
     /// Spreads a queue whose home is this shard. Returns false if it is spread already, or if there is no other shard.
@@ -15,7 +15,8 @@ impl TaskStore {
         if !(2..=SHARDS_MAX).contains(&shards) || home.0 >= shards || self.parts.get(tenant, command).is_some() {
             return Ok(false);
         }
-        if self.parts.all().len() >= SPREAD_QUEUES_MAX {
+        let has_share = self.has_adopted && self.parts.count_of(tenant) < SPREAD_SHARE;
+        if self.parts.all().len() >= SPREAD_QUEUES_MAX * if has_share { 2 } else { 1 } {
             return Err(Rejection::TooManySpread);
         }
         let queue = self.open_queue(tenant, command).ok_or(Rejection::TooManyQueues)?;

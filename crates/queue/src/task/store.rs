@@ -139,6 +139,7 @@ impl TaskStore {
     pub(crate) fn adopt_rules(&mut self, is_from_0_4: bool) {
         if !std::mem::replace(&mut self.has_adopted, true) {
             self.from_0_4_before = is_from_0_4.then_some(self.entry.index);
+            self.tasks.adopted_in = Some(self.entry.index);
             self.events.digest = 0;
             self.hold_legacy_slices();
         }
@@ -192,10 +193,6 @@ impl TaskStore {
 
     pub(crate) fn is_conserving(&self) -> bool {
         self.is_conserving
-    }
-
-    pub(crate) fn payload_memory(&self) -> u64 {
-        self.cache.bytes
     }
 
     /// Returns the number of idempotency keys, and of those in memory.

@@ -2,7 +2,8 @@
 //! [`Pressure`]. Apply knows nothing of either.
 //!
 //! A task is admitted once, with all that it will need: [`ShardUsage::reserve`] counts as used until the task ends.
-//! So claims, retries, small results, deletions and the next tasks of a batch demand no further room.
+//! So claims, retries, results up to the size of their payloads, deletions and the next tasks of a batch demand no
+//! further room. Other demands are *new work*, or the *growth* of work that was accepted, which is refused later.
 
 use crate::types::rejection::Rejection;
 use crate::types::session::SessionUsage;
@@ -10,25 +11,28 @@ use crate::types::session::SessionUsage;
 /// The size of a result, or of an error, that a task has reserved on the disk, in bytes.
 pub const RESERVED_RESULT_BYTES: usize = 256;
 
+/// The size up to which a task reserves a result as large as its payload, in bytes.
+pub const RESERVED_RESULT_BYTES_MAX: usize = 16 << 10;
+
+/// Accepted work can take a tenant to this multiple of a quota, and a queue or a shard to this multiple of a limit.
+pub const GROWTH_FACTOR: u64 = 2;
+
 /// The size of the error that a retried task keeps while its shard [conserves](crate::Op::Conserve), in bytes.
 pub const RESERVED_ERROR_BYTES: usize = 46;
 
 /// The memory that a task needs beyond that at its creation, in bytes: to become due, to wait again with a reserved
 /// error, and to be sorted at a start.
-const RESERVED_MEMORY_BYTES: u64 = 150;
+pub(crate) const RESERVED_MEMORY_BYTES: u64 = 150;
 
 /// The disk space by which the record of a task can exceed its live row, in bytes: a reserved result, and its history.
-const RESERVED_DISK_BYTES: u64 = 2 * RESERVED_RESULT_BYTES as u64;
+pub(crate) const RESERVED_DISK_BYTES: u64 = 2 * RESERVED_RESULT_BYTES as u64;
 
 /// The size of a task's row and index entries without its texts, in bytes. It also estimates a live task in memory.
 pub const TASK_BYTES: u64 = 160;
 
 /// The further copies of a task that its start from a batch can put on the disk at once: in the outbox, in the log and
 /// in its queue.
-const START_COPIES: u64 = 3;
-
-/// Size up to which a task may grow although memory is short, so that tasks with steps can end, in bytes.
-const SMALL_GROWTH_BYTES: usize = 1 << 10;
+pub(crate) const START_COPIES: u64 = 3;
 
 /// What an operation needs beyond what is reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,9 +43,11 @@ pub enum Demand {
     EndsTask(usize),
     /// It adds this number of bytes to a live task, which needs them to continue.
     GrowsTask(usize),
+    /// A running task adds children or a successor, with payloads of this size.
+    Continues(usize),
     /// It stores the task of a schedule, or gives a task a larger payload than the one with which it was admitted.
     GrowsPayload,
-    /// It stores something without which all accepted tasks can end: a log, a long error.
+    /// It stores something without which all accepted tasks can end: a log, a long error, a policy.
     Stores,
     /// It brings ended tasks back into memory.
     ReturnsTasks,
@@ -54,10 +60,11 @@ pub enum Demand {
 }
 
 impl Demand {
-    /// Returns what it takes from [`Pressure::disk_spare`] if it is admitted, in bytes.
-    pub fn unreserved_bytes(self) -> u64 {
+    /// Returns the size of the growth that it adds to the disk, in bytes.
+    pub fn growth_bytes(self) -> u64 {
         match self {
             Demand::EndsTask(bytes) | Demand::GrowsTask(bytes) if bytes > RESERVED_RESULT_BYTES => bytes as u64,
+            Demand::Continues(bytes) => TASK_BYTES + bytes as u64,
             _ => 0,
         }
     }
@@ -68,27 +75,36 @@ impl Demand {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {
     /// The memory of the members.
-    pub memory: Memory,
-    /// Set if the disks are almost full: what running tasks may store beyond their reserves now, in bytes.
-    pub disk_spare: Option<u64>,
-    /// The shard has its maximum of live tasks.
-    pub has_most_tasks: bool,
-    /// The waiting tasks of the shard's batches fill their share of the memory.
-    pub has_most_waiting: bool,
-    /// The tenant has reached this quota of stored bytes in the shard.
-    pub reached_quota: Option<u64>,
+    pub memory: Level,
+    /// Their disks.
+    pub disk: Level,
+    /// The limit of live tasks in the shard.
+    pub live_tasks: Level,
+    /// The tenant's quota of stored bytes in the shard, if it is reached, with its size.
+    pub quota: Option<(Level, u64)>,
 }
 
-/// How much memory is left.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Memory {
-    /// New tasks fit.
+/// What a resource still has room for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// Everything.
     #[default]
     Enough,
-    /// The rest is needed for accepted tasks and for requests in progress.
-    Short,
-    /// Tasks have grown beyond their reserve, and the process is near its limit.
-    Exhausted,
+    /// What leased tasks need to finish.
+    RefusesNewWork,
+    /// Only what is reserved.
+    RefusesGrowth,
+}
+
+impl Level {
+    /// Returns the level of a limit.
+    pub fn at_limit(used: u64, most: u64) -> Level {
+        match used {
+            _ if used / GROWTH_FACTOR >= most => Level::RefusesGrowth,
+            _ if used >= most => Level::RefusesNewWork,
+            _ => Level::Enough,
+        }
+    }
 }
 
 /// Why an operation is not admitted.
@@ -96,7 +112,7 @@ pub enum Memory {
 pub enum Shortage {
     /// See [`Pressure::memory`].
     Memory,
-    /// See [`Pressure::disk_spare`].
+    /// See [`Pressure::disk`].
     Disk,
     /// The shard or the tenant has reached a limit.
     Limit(Rejection),
@@ -107,22 +123,20 @@ pub enum Shortage {
 /// # Errors
 /// There is none.
 pub fn admit(demand: Demand, pressure: &Pressure) -> Result<(), Shortage> {
-    let memory = (pressure.memory != Memory::Enough).then_some(Shortage::Memory);
-    let disk = pressure.disk_spare.map(|_| Shortage::Disk);
-    let spare = disk.filter(|_| Some(demand.unreserved_bytes()) > pressure.disk_spare);
-    let limit = |is_reached: bool| is_reached.then_some(Shortage::Limit(Rejection::TooManyTasks));
-    let quota = pressure.reached_quota.map(|most| Shortage::Limit(Rejection::StorageQuota { most }));
+    let is_growth = matches!(demand, Demand::EndsTask(_) | Demand::GrowsTask(_) | Demand::Continues(_));
+    let refusing = if is_growth { Level::RefusesGrowth } else { Level::RefusesNewWork };
+    let at = |level: Level, shortage: Shortage| (level >= refusing).then_some(shortage);
+    let (memory, disk) = (at(pressure.memory, Shortage::Memory), at(pressure.disk, Shortage::Disk));
+    let live_tasks = at(pressure.live_tasks, Shortage::Limit(Rejection::TooManyTasks));
+    let quota = pressure.quota.and_then(|(level, most)| at(level, Shortage::Limit(Rejection::StorageQuota { most })));
     let shortage = match demand {
-        Demand::Nothing => None,
-        Demand::EndsTask(_) => spare,
-        Demand::GrowsTask(..=SMALL_GROWTH_BYTES) if pressure.memory == Memory::Exhausted => memory,
-        Demand::GrowsTask(bytes) => memory.filter(|_| bytes > SMALL_GROWTH_BYTES).or(spare),
-        Demand::GrowsPayload => disk.or(memory).or(quota),
-        Demand::Stores => disk.or(memory),
-        Demand::ReturnsTasks => memory,
-        Demand::StartsTasks => limit(pressure.has_most_tasks),
-        Demand::AddsTasks => disk.or(memory).or(limit(pressure.has_most_tasks)).or(quota),
-        Demand::AddsToBatch => disk.or(memory).or(limit(pressure.has_most_waiting)).or(quota),
+        Demand::Nothing | Demand::EndsTask(..=RESERVED_RESULT_BYTES) => None,
+        Demand::EndsTask(_) => disk,
+        Demand::GrowsTask(..=RESERVED_RESULT_BYTES) | Demand::ReturnsTasks => memory,
+        Demand::GrowsTask(_) | Demand::Stores => disk.or(memory),
+        Demand::GrowsPayload | Demand::AddsToBatch => disk.or(memory).or(quota),
+        Demand::StartsTasks => live_tasks,
+        Demand::AddsTasks | Demand::Continues(_) => disk.or(memory).or(live_tasks).or(quota),
     };
     shortage.map_or(Ok(()), Err)
 }
@@ -136,41 +150,23 @@ pub struct Footprint {
     pub disk: u64,
 }
 
-impl std::iter::Sum for Footprint {
-    fn sum<I: Iterator<Item = Footprint>>(parts: I) -> Footprint {
-        parts.fold(Footprint::default(), |sum, part| Footprint {
-            memory: sum.memory + part.memory,
-            disk: sum.disk + part.disk,
-        })
+impl std::ops::AddAssign for Footprint {
+    fn add_assign(&mut self, other: Footprint) {
+        *self = Footprint { memory: self.memory + other.memory, disk: self.disk + other.disk };
     }
 }
 
-/// A kind of data that takes room.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occupant {
-    /// Delayed, ready and leased tasks.
-    LiveTasks,
-    /// Completed, failed and cancelled tasks.
-    EndedTasks,
-    /// Dead letters.
-    DeadLetters,
-    /// The batches in memory, and the waiting tasks and the copied results of all.
-    Batches,
-    /// Bound idempotency keys.
-    Keys,
-    /// Schedules.
-    Schedules,
-    /// Producer sessions.
-    Sessions,
-    /// Values with an expiry.
-    Values,
+impl std::iter::Sum for Footprint {
+    fn sum<I: Iterator<Item = Footprint>>(parts: I) -> Footprint {
+        let mut sum = Footprint::default();
+        parts.for_each(|part| sum += part);
+        sum
+    }
 }
 
 /// What a shard holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardUsage {
-    /// An estimate for each kind of data.
-    pub occupants: Vec<(Occupant, Footprint)>,
     /// The number of live tasks.
     pub live_tasks: u64,
     /// The number of those that this replica has only in its checkpoint.
@@ -193,6 +189,16 @@ pub struct ShardUsage {
     pub waiting_tasks: u64,
     /// The size of the tasks that have not reached their queues, also of dormant batches, in bytes.
     pub unstarted_bytes: u64,
+    /// The part of these that is in memory. Their start copies it.
+    pub waiting_bytes: u64,
+    /// What the live tasks have reserved for results beyond [`RESERVED_RESULT_BYTES`], in bytes.
+    pub result_bytes: u64,
+    /// By how much their results will exceed that if they are like the recent ones of their queues, in bytes.
+    pub expected_bytes: u64,
+    /// The size of the new rows that the checkpoint lacks, in bytes.
+    pub unsaved_bytes: u64,
+    /// A limit of the shard, or of the batches of a tenant, that refuses new work.
+    pub reached_limit: Option<Rejection>,
     /// See [`crate::Op::Conserve`].
     pub is_conserving: bool,
     /// The producer sessions.
@@ -203,9 +209,11 @@ impl ShardUsage {
     /// Returns what the accepted tasks can still need until they have ended.
     pub fn reserve(&self) -> Footprint {
         let (tasks, to_start) = (self.live_tasks + self.waiting_tasks, self.waiting_tasks * 2 * TASK_BYTES);
+        let to_retry = (tasks - self.paged_tasks - self.retried_tasks) * RESERVED_MEMORY_BYTES;
+        let to_end = tasks * RESERVED_DISK_BYTES + self.result_bytes;
         Footprint {
-            memory: (tasks - self.paged_tasks - self.retried_tasks) * RESERVED_MEMORY_BYTES + self.due_bytes + to_start,
-            disk: tasks * RESERVED_DISK_BYTES + to_start + self.unstarted_bytes * START_COPIES,
+            memory: to_retry + self.due_bytes + to_start + self.waiting_bytes,
+            disk: to_end + to_start + self.unstarted_bytes * START_COPIES + self.unsaved_bytes,
         }
     }
 }
@@ -224,9 +232,10 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Returns the quota if the tenant has reached it.
-    pub fn reached_quota(&self) -> Option<u64> {
-        self.max.filter(|most| self.live + self.ended >= *most)
+    /// Returns [`Pressure::quota`].
+    pub fn reached_quota(&self) -> Option<(Level, u64)> {
+        let quota = self.max.map(|most| (Level::at_limit(self.live + self.ended, most), most));
+        quota.filter(|(level, _)| *level != Level::Enough)
     }
 }
 
@@ -238,31 +247,28 @@ mod tests {
     #[test]
     fn the_table_of_admission() {
         let none = Pressure::default();
-        let pressures = [
-            none,
-            Pressure { memory: Memory::Short, ..none },
-            Pressure { memory: Memory::Exhausted, ..none },
-            Pressure { disk_spare: Some(2_048), ..none },
-            Pressure { disk_spare: Some(0), ..none },
-            Pressure { has_most_tasks: true, ..none },
-            Pressure { has_most_waiting: true, ..none },
-            Pressure { reached_quota: Some(5), ..none },
-        ];
+        let at = |level| {
+            [
+                Pressure { memory: level, ..none },
+                Pressure { disk: level, ..none },
+                Pressure { live_tasks: level, ..none },
+                Pressure { quota: Some((level, 5)), ..none },
+            ]
+        };
+        let pressures = [&[none][..], &at(Level::RefusesNewWork), &at(Level::RefusesGrowth)].concat();
         for (demand, expected) in [
-            (Demand::Nothing, "........"),
-            (Demand::EndsTask(256), "........"),
-            (Demand::EndsTask(257), "....D..."),
-            (Demand::EndsTask(2_048), "....D..."),
-            (Demand::EndsTask(2_049), "...DD..."),
-            (Demand::GrowsTask(256), "..M....."),
-            (Demand::GrowsTask(1_024), "..M.D..."),
-            (Demand::GrowsTask(1_025), ".MM.D..."),
-            (Demand::GrowsPayload, ".MMDD..Q"),
-            (Demand::Stores, ".MMDD..."),
-            (Demand::ReturnsTasks, ".MM....."),
-            (Demand::StartsTasks, ".....T.."),
-            (Demand::AddsTasks, ".MMDDT.Q"),
-            (Demand::AddsToBatch, ".MMDD.TQ"),
+            (Demand::Nothing, "........."),
+            (Demand::EndsTask(256), "........."),
+            (Demand::EndsTask(257), "......D.."),
+            (Demand::GrowsTask(256), ".....M..."),
+            (Demand::GrowsTask(257), ".....MD.."),
+            (Demand::Continues(1), ".....MDTQ"),
+            (Demand::GrowsPayload, ".MD.QMD.Q"),
+            (Demand::Stores, ".MD..MD.."),
+            (Demand::ReturnsTasks, ".M...M..."),
+            (Demand::StartsTasks, "...T...T."),
+            (Demand::AddsTasks, ".MDTQMDTQ"),
+            (Demand::AddsToBatch, ".MD.QMD.Q"),
         ] {
             let letter = |pressure| match admit(demand, pressure) {
                 Ok(()) => '.',

@@ -51,6 +51,11 @@ impl<'a> Create<'a> {
         self.options.as_ref().is_some_and(|options| options.starts_batch)
     }
 
+    /// See [`TaskMetadata::is_successor`].
+    pub fn is_successor(&self) -> bool {
+        self.options.as_ref().is_some_and(|options| options.is_successor)
+    }
+
     /// Returns the last attempt of a task that has run in another cluster.
     pub fn last_attempt(&self) -> Option<&LastAttempt> {
         self.options.as_ref()?.last_attempt.as_deref()

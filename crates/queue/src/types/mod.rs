@@ -3,6 +3,7 @@
 //! `op` and `outcome` define what an entry does, `query` what a client can read, and `task` what it sees of a task.
 //! Each feature has a file with its operations and queries.
 
+pub(crate) mod account;
 pub(crate) mod admission;
 pub(crate) mod artifacts;
 pub(crate) mod backoff;

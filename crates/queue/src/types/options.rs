@@ -79,6 +79,9 @@ pub struct TaskMetadata {
     /// queue. Only in the operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub absent_after_moves: Option<u32>,
+    /// A leased task creates this one to continue its work. Only in the operation.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_successor: bool,
     /// The task is a retry or a dead letter of another cluster. Only in the operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_attempt: Option<Box<LastAttempt>>,

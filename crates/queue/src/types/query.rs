@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
 
-use crate::types::admission::{ShardUsage, Storage};
+use crate::types::account;
+use crate::types::admission::{Demand, ShardUsage, Storage};
 use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchRow, Hold, IdlePage, Located, RoomLimit};
 use crate::types::bulk::Operation;
 use crate::types::callbacks::{CallbackPage, CallbacksOf};
@@ -201,8 +202,8 @@ pub enum Query {
     Unconfirmed,
     /// Returns how many operations up to this one wait for their confirmation. Can wait for a confirmation.
     Undelivered(Mark),
-    /// Returns why the shard has no room for a task of this tenant.
-    Refusal(Arc<str>),
+    /// Returns why the shard has no room for a demand of this tenant.
+    Refusal(Arc<str>, Demand),
     /// Returns for each of these encoded operations whether it is a repeat, which demands no room.
     Repeats(Arc<[Box<[u8]>]>),
     /// Returns when the idempotency keys of tasks expire. Each task comes with the scope digest of its key.
@@ -218,6 +219,8 @@ pub enum Query {
     Messages(MessagesOf),
     /// Returns what the shard holds.
     Usage,
+    /// Returns what the tenants take, beginning with the queue of this number.
+    Account(u32),
     /// Returns what a tenant stores, with its quota.
     Storage(Arc<str>),
     /// Returns what the leader must propose for the shard's outbox.
@@ -342,6 +345,8 @@ pub enum Answer {
     Messages(MessagePage),
     /// What the shard holds.
     Usage(ShardUsage),
+    /// What the tenants take.
+    Account(account::Page),
     /// What a tenant stores.
     Storage(Storage),
     /// What the leader must propose.

@@ -21,6 +21,9 @@ use crate::types::session::{SessionId, SessionKey};
 /// A home spreads no further queue if it knows this number of them, including deleted ones.
 pub const SPREAD_QUEUES_MAX: usize = 10_000;
 
+/// A tenant with fewer spread queues can add some beyond [`SPREAD_QUEUES_MAX`], up to twice that number.
+pub const SPREAD_SHARE: usize = 100;
+
 /// Number of consecutive tasks of a producer session that share a shard, so that a request needs few entries.
 const RUN_TASKS: u64 = 128;
 

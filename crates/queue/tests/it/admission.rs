@@ -2,7 +2,8 @@
 
 use base::Millis;
 use base::machine::StateMachine;
-use queue::admission::{RESERVED_ERROR_BYTES, ShardUsage, Storage, TASK_BYTES};
+use queue::account::Kind;
+use queue::admission::{RESERVED_ERROR_BYTES, Storage, TASK_BYTES};
 use queue::batches::{BatchOp, NewPart};
 use queue::history::{HistoryKind, entries};
 use queue::idempotency::SessionKey;
@@ -30,11 +31,6 @@ fn create(shard: &mut Shard, max_attempts: u32) -> TaskId {
 fn attempt(shard: &mut Shard, end: End<'_>) {
     let grant = claim(shard, "w").expect("a task is ready");
     shard.apply(&lease(&grant).end(end));
-}
-
-fn usage(shard: &Shard) -> ShardUsage {
-    let (Answer::Usage(usage), _) = shard.query(&Query::Usage) else { panic!("it is answered") };
-    usage
 }
 
 fn figures(machine: &QueueMachine) -> Storage {
@@ -86,12 +82,14 @@ fn a_conserved_task_does_not_grow() {
     let id = create(&mut shard, 1_000);
     assert_eq!(shard.apply(&Op::Conserve(true)), Outcome::Done);
     shard.restart();
-    assert!(usage(&shard).is_conserving);
+    assert!(shard.usage().is_conserving);
     // From 128 dropped entries on, their number takes two bytes.
     (0..25).for_each(|_| return_three_times(&mut shard));
-    let before = usage(&shard);
+    shard.restart();
+    let before = (shard.usage(), shard.footprint(Kind::Tasks));
     (0..100).for_each(|_| return_three_times(&mut shard));
-    assert_eq!(usage(&shard), before);
+    shard.restart();
+    assert_eq!((shard.usage(), shard.footprint(Kind::Tasks)), before);
     let task = shard.task(id).expect("it is live");
     assert_eq!((task.error.len(), task.options), (RESERVED_ERROR_BYTES, None));
 
@@ -192,7 +190,6 @@ fn repeats_need_no_room() {
         batch_steps::create(&mut shard, 1, tasks());
         if rejection == Rejection::TooManyTasks {
             shard.machine.limit_live_tasks(1);
-            shard.machine.limit_batch_memory(1);
         } else {
             shard.apply(&Op::SetStorageQuota { tenant: Quota::DEFAULT_TENANT, bytes: Some(1) });
         }
@@ -200,9 +197,12 @@ fn repeats_need_no_room() {
         for repeat in [keyed("first"), in_session(1), batch(1)] {
             assert_eq!(refusal(&shard, &repeat), None, "{repeat:?}");
         }
-        for new in [keyed("second"), in_session(2), batch(2), Op::Create(mail())] {
+        for new in [keyed("second"), in_session(2), Op::Create(mail())] {
             assert_eq!(refusal(&shard, &new), Some(Outcome::Rejected(rejection)), "{new:?}");
         }
+        // The tasks of a batch wait for the limit of live tasks.
+        let of_batch = (rejection != Rejection::TooManyTasks).then_some(Outcome::Rejected(rejection));
+        assert_eq!(refusal(&shard, &batch(2)), of_batch);
     }
 }
 
@@ -236,7 +236,7 @@ fn schedules_count_towards_the_quota() {
     assert_eq!(stored(&mut shard), (0, 0));
 }
 
-/// Goal: a saved value, a log and a result need room only the first time.
+/// Goal: a saved value, a log and a result beyond its reserve need room only the first time.
 #[test]
 fn reports_are_recognised_as_repeats() {
     let mut shard = Shard::new(0);
@@ -244,7 +244,8 @@ fn reports_are_recognised_as_repeats() {
     let grant = claim(&mut shard, "w").expect("the task is ready");
     let save = Op::Save { lease: lease(&grant), values: vec![("step", "1")] };
     let log = Op::Log { lease: lease(&grant), offset: Some(0), text: "begun" };
-    for op in [save, log, lease(&grant).end(End::complete(b"{}", ""))] {
+    let result = [b'1'; 300];
+    for op in [save, log, lease(&grant).end(End::complete(&result, ""))] {
         let mut bytes = Vec::new();
         codec::encode(&op, &mut bytes);
         for expected in [false, true] {
@@ -262,7 +263,7 @@ fn a_dormant_batch_keeps_its_reserve() {
     let large = NewPart { task: Create::new("acme", "mail", &[b'1'; 10_000]), ..task("b", &["a"]) };
     batch_steps::create(&mut shard, 1, vec![task("a", &[]), large]);
     batch_steps::fail(&mut shard);
-    let counted = |shard: &mut Shard| (stored(shard).0 / 10_000, usage(shard).reserve().disk / 10_000);
+    let counted = |shard: &mut Shard| (stored(shard).0 / 10_000, shard.usage().reserve().disk / 10_000);
     assert_eq!(counted(&mut shard), (1, 3));
     batch_steps::pass(&mut shard, HOUR);
     assert_eq!((counted(&mut shard), batch_steps::rows(&shard, "dormant_batches")), ((1, 3), 1));

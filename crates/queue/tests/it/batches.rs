@@ -1,11 +1,10 @@
 //! Batches at volume, over time and at their limits. `testdata/batches/` has the rules of single batches.
 
-use base::machine::StateMachine;
 use base::{Index, Millis};
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, BatchLimit, BatchLimits, BatchOp, NewPart, Report, When};
 use queue::op::{Create, End};
-use queue::{Answer, Op, Outcome, Policy, Query, Rejection, State, codec};
+use queue::{Answer, Op, Outcome, Policy, Query, Rejection, State};
 
 use crate::batch_steps::{
     DAY, add, adopted, callback, called, complete, create, duties, fail, id, pass, redrive, request, rows, send, task,
@@ -245,23 +244,17 @@ fn batches_of_the_earlier_rules_are_adopted() {
     assert_eq!(shard.inputs(&last.task), [Some("2".into()), Some("3".into())]);
 }
 
-/// Goal: the leader proposes no further tasks of batches while those that wait fill their share of its memory.
+/// Goal: tasks that wait in batches reserve the memory for their start, small ones also beyond their size.
 #[test]
-fn waiting_tasks_have_a_share_of_the_memory() {
+fn waiting_tasks_reserve_memory() {
     let mut shard = adopted();
-    shard.machine.limit_batch_memory(10_000);
     let payload = format!("\"{}\"", "x".repeat(10_000));
     let large = NewPart { task: Create::new("acme", "work", payload.as_bytes()), ..task("", &["gate"]) };
-    let is_refused = |shard: &Shard| {
-        let mut operation = Vec::new();
-        codec::encode(&Op::Batch(BatchOp::Add(request(shard, 2, vec![task("a", &[])]))), &mut operation);
-        shard.machine.refuse(&operation) == Some(Outcome::Rejected(Rejection::TooManyTasks))
-    };
-    assert!(!is_refused(&shard));
+    let reserve = |shard: &Shard| shard.usage().reserve().memory;
     create(&mut shard, 1, vec![task("gate", &[]), large]);
-    assert!(is_refused(&shard));
+    assert!(reserve(&shard) > 10_000);
     complete(&mut shard, "{}");
-    assert!(!is_refused(&shard));
+    assert!(reserve(&shard) < 1_000);
     create(&mut shard, 3, [task("gate", &[])].into_iter().chain(vec![task("", &["gate"]); 40]).collect());
-    assert!(is_refused(&shard), "small tasks count with what they will take in their queues");
+    assert!(reserve(&shard) > 10_000, "small tasks count with what they will take in their queues");
 }

@@ -1,5 +1,6 @@
 //! The tests of the state machine. They are one program, which is built and run faster than several.
 
+mod account;
 mod admission;
 mod batch_steps;
 mod batches;

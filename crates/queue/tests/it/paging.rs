@@ -270,7 +270,14 @@ impl<'a> Pair<'a> {
 
     fn compare_summaries(&mut self) {
         let ages = Query::Ages { tenant: "acme".into(), command: "mail".into(), bounds: &[Millis(5_000)] };
-        for query in [Query::Queues, Query::Usage, Query::Quota("acme".into()), Query::Storage("acme".into()), ages] {
+        for query in [
+            Query::Queues,
+            Query::Usage,
+            Query::Account(0),
+            Query::Quota("acme".into()),
+            Query::Storage("acme".into()),
+            ages,
+        ] {
             self.compare(&query);
         }
         let [plain, paged] = self.machines().map(QueueMachine::next_due);
@@ -295,9 +302,17 @@ impl<'a> Pair<'a> {
             (Answer::Usage(plain), Answer::Usage(paged)) => {
                 assert_eq!((plain.live_tasks, plain.paged_tasks), (paged.live_tasks, 0));
                 self.seen.reserves_for_keys += u64::from(paged.due_bytes > 0);
-                for ((occupant, plain), (_, paged)) in plain.occupants.iter().zip(&paged.occupants) {
-                    assert_eq!(plain.disk, paged.disk, "{occupant:?}");
-                }
+                assert_eq!(plain.result_bytes, paged.result_bytes);
+            }
+            (Answer::Account(plain), Answer::Account(paged)) => {
+                // Recent results are not saved, but those here are small.
+                let on_disk = |page: &queue::account::Page| {
+                    let items = page.items.iter().filter(|item| item.footprint.disk > 0);
+                    std::collections::BTreeSet::from_iter(
+                        items.map(|item| (item.tenant.clone(), item.kind, item.queue.clone(), item.footprint.disk)),
+                    )
+                };
+                assert_eq!(on_disk(&plain), on_disk(&paged));
             }
             (plain, paged) => assert_eq!(format!("{plain:?}"), format!("{paged:?}"), "{query:?}"),
         }

@@ -2,7 +2,7 @@
 
 use base::ShardId;
 use base::machine::StateMachine;
-use queue::admission::Occupant;
+use queue::account::Kind;
 use queue::batches::IfFailed::{Cancel, Run, Wait};
 use queue::batches::record::Found;
 use queue::batches::{
@@ -11,7 +11,7 @@ use queue::batches::{
 };
 use queue::op::{Create, Edit, End};
 use queue::outcome::Grant;
-use queue::{Answer, Op, Outcome, Query, Rejection, State, TaskId};
+use queue::{Op, Outcome, Rejection, State, TaskId};
 
 use crate::batch_steps::{
     add, adopted, callback, complete, create, current, duties, fail, id, pass, redrive, request, rows, send, task,
@@ -185,9 +185,7 @@ fn results_outlast_the_callbacks_of_the_outermost_batch() {
     fail(&mut shard);
     let kept = |shard: &mut Shard| {
         rest(shard);
-        let (Answer::Usage(usage), _) = shard.query(&Query::Usage) else { panic!("asked for the usage") };
-        let (_, batches) = usage.occupants.iter().find(|(kind, _)| *kind == Occupant::Batches).unwrap();
-        (duties(shard).resident, rows(shard, "batch_results"), batches.disk)
+        (duties(shard).resident, rows(shard, "batch_results"), shard.footprint(Kind::Batches).disk)
     };
     assert_eq!(kept(&mut shard), (0, 2, 4));
     with_record(&mut shard, 1, false);

@@ -5,6 +5,8 @@ use base::rows::Changes;
 use base::rowstore::RowStore;
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps, Term};
 use proptest::test_runner::{Config, RngSeed};
+use queue::account::{Account, Kind};
+use queue::admission::{Footprint, ShardUsage};
 use queue::batches::record::{Found, key_of, read_result};
 use queue::batches::{BatchOf, BatchRow, batch_id};
 use queue::op::{Claim, ClaimOrder, Credential, LeaseRef};
@@ -128,6 +130,30 @@ impl Shard {
 
     pub(crate) fn query(&self, query: &Query) -> (Answer, Option<WaitKey>) {
         self.machine.query(query)
+    }
+
+    pub(crate) fn usage(&self) -> ShardUsage {
+        let (Answer::Usage(usage), _) = self.query(&Query::Usage) else { panic!("asked for the usage") };
+        usage
+    }
+
+    /// Returns the account of the shard.
+    pub(crate) fn account(&self) -> Account {
+        let (mut account, mut next) = (Account::default(), Some(0));
+        while let Some(first) = next {
+            let (Answer::Account(page), _) = self.query(&Query::Account(first)) else {
+                panic!("asked for the account")
+            };
+            page.items.into_iter().for_each(|item| account.add(item));
+            next = page.next;
+        }
+        account
+    }
+
+    /// Returns what all tenants have of one kind.
+    pub(crate) fn footprint(&self, kind: Kind) -> Footprint {
+        let rows = self.account().tenants.into_values().flat_map(|tenant| tenant.rows);
+        rows.filter(|((of, _), _)| *of == kind).map(|(_, footprint)| footprint).sum()
     }
 
     pub(crate) fn policy(&self) -> Policy {

@@ -7,7 +7,8 @@ use base::machine::StateMachine;
 use base::rng::SplitMix;
 use base::rows::{Changes, RowSource};
 use proptest::prelude::*;
-use queue::admission::{Footprint, Occupant, Pressure, Shortage, admit};
+use queue::account::Kind;
+use queue::admission::{Footprint, Level, Pressure, Shortage, admit};
 use queue::values::{DeleteValues, PAGE_MAX, PutValue, Stored, VALUE_CONTENTS, ValueId, ValuesOf, mend, read_content};
 use queue::{Answer, Op, Outcome, Query, Rejection};
 
@@ -45,7 +46,7 @@ fn by_key(tenant: &str, key: &str) -> ValuesOf {
 }
 
 fn footprint(member: &Member) -> Footprint {
-    member.usage().occupants.iter().find(|(kind, _)| *kind == Occupant::Values).expect("it is listed").1
+    member.shard.footprint(Kind::Values)
 }
 
 /// Lets all values expire, and checks that nothing remains. Returns the number of entries.
@@ -202,9 +203,8 @@ fn values_have_limits() {
         assert_eq!(machine.refuse(&encoded(&Op::PutValue(PUT))), refusal);
         assert_eq!((machine.wants_save(), machine.is_save_overdue()), (true, is_full));
     }
-    let on_disk =
-        |spare| admit(Op::PutValue(PUT).demand(), &Pressure { disk_spare: Some(spare), ..Pressure::default() });
-    assert_eq!((on_disk(1_000), on_disk(0)), (Ok(()), Err(Shortage::Disk)));
+    let on_disk = |disk| admit(Op::PutValue(PUT).demand(), &Pressure { disk, ..Pressure::default() });
+    assert_eq!((on_disk(Level::RefusesNewWork), on_disk(Level::RefusesGrowth)), (Ok(()), Err(Shortage::Disk)));
 }
 
 /// Goal: a key never reads or replaces the value of another key with the same row.

@@ -45,6 +45,7 @@ mod queues;
 mod rate_limits;
 mod recipes;
 mod redrives;
+mod refusals;
 mod refused_results;
 mod reruns;
 mod restart;

@@ -95,6 +95,7 @@ pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Any, "GET /v1/codeq/events"),
     (Any, "GET /v1/codeq/dlq"),
     (Any, "GET /v1/codeq/dlq/groups"),
+    (Any, "GET /v1/codeq/usage"),
     (Any, "GET /v1/codeq/queues"),
     (Any, "GET /v1/codeq/queues/{command}"),
     (Any, "GET /v1/codeq/schedules"),
@@ -115,6 +116,7 @@ pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Admin, "PATCH /v1/codeq/admin/topics/{command}"),
     (Admin, "DELETE /v1/codeq/admin/topics/{command}"),
     (Admin, "POST /v1/codeq/admin/tasks/cleanup"),
+    (Admin, "POST /v1/codeq/admin/values/cleanup"),
     (Admin, "GET /v1/codeq/operations"),
     (Admin, "GET /v1/codeq/operations/{id}"),
     (Admin, "POST /v1/codeq/operations/{id}/resume"),
@@ -235,7 +237,7 @@ fn word_for<'a>(word: &'a str, route: &str) -> &'a str {
     let path = route.strip_prefix("GET /v1/codeq/");
     let of_cluster = ["whoami", "raft/status", "overview", "overview/chart", "stream"];
     let is_of_cluster = path.is_none_or(|path| of_cluster.contains(&path));
-    let spans_tenants = path.is_some_and(|path| ["tasks", "dlq", "dlq/groups", "queues"].contains(&path));
+    let spans_tenants = path.is_some_and(|path| ["tasks", "dlq", "dlq/groups", "queues", "usage"].contains(&path));
     let shows_payloads = ["/result", "/results", "/logs", "/artifacts/{name}"].iter().any(|end| route.ends_with(end));
     let (is_allowed, refusal) = match word {
         "cluster" => (is_of_cluster, "tenant"),

@@ -140,6 +140,7 @@ pub(crate) fn settings() -> Settings {
             body_bytes_max: 64 << 10,
             payload_bytes_max: 4 << 10,
             result_bytes_max: 4 << 10,
+            result_reserve_bytes: 1 << 20,
             batch_create_max: 100,
             batch_results_max: 100,
             batch_claim_max: 10,

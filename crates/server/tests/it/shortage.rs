@@ -179,15 +179,19 @@ async fn a_refusal_names_the_cause_and_a_command() {
     let server = Running::open().await;
     let client = server.client();
     let task = json!({"command": "mail", "payload": 1});
-    let id = client.create(task.clone()).await;
+    let mut ids = Vec::new();
+    for _ in 0..20 {
+        ids.push(client.create(task.clone()).await);
+    }
     server.node().set_memory(75, 100);
     let refusal =
         async || text(&client.post("/tasks", task.clone()).await.problem(507, "no_space"), "detail").to_owned();
     let detail = until("live tasks are named", &refusal, |detail| detail.contains("waiting tasks")).await;
     assert!(detail.contains("memory.budget") && detail.contains("`codeq queue purge"), "{detail}");
-    assert!(detail.contains("ordering or fairness keys"), "{detail}");
-    client.post(&format!("/tasks/{id}/cancel"), json!({})).await.expect(200);
-    let detail = until("ended tasks are named", &refusal, |detail| detail.contains("ended tasks")).await;
+    for id in ids {
+        client.post(&format!("/tasks/{id}/cancel"), json!({})).await.expect(200);
+    }
+    let detail = until("ended tasks are named", &refusal, |detail| detail.contains("finished tasks")).await;
     assert!(detail.contains("`codeq task cleanup --older-than 0s`"), "{detail}");
     server.stop().await;
 }

@@ -95,3 +95,35 @@ async fn invalid_requests_name_their_field() {
     call(&client, "put", large).await.problem(413, "payload_too_large");
     server.stop().await;
 }
+
+/// Goal: a cleanup deletes the values and sets of one tenant in all shards, and only from their age on.
+#[tokio::test]
+async fn a_cleanup_deletes_the_old_values_of_a_tenant() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut two = settings_in(directory.path());
+    two.node.shards = 2;
+    let server = Running::start(two).await;
+    let (client, other) = (server.client(), server.client().header("Codeq-Tenant", "acme"));
+    let keys = Vec::from_iter((0..20).map(|number| format!("k{number}")));
+    for key in &keys {
+        put(&client, json!({"key": key, "value": 1})).await;
+    }
+    put(&client, json!({"key": "chord", "member": "a", "value": 1})).await;
+    put(&other, json!({"key": "k0", "value": 2})).await;
+    let clean_up = async |seconds: u64| {
+        let (mut body, mut deleted) = (json!({"olderThanSeconds": seconds}), 0);
+        loop {
+            let step = client.post("/admin/values/cleanup", body.clone()).await.expect(200);
+            deleted += step["deleted"].as_u64().expect("a number");
+            if step["nextCursor"].is_null() {
+                return deleted;
+            }
+            body["cursor"] = step["nextCursor"].clone();
+        }
+    };
+    assert_eq!([clean_up(600).await, clean_up(0).await, clean_up(0).await], [0, 21, 0]);
+    assert_eq!(contents(&call(&client, "read", json!({"keys": keys})).await.expect(200)), json!(vec![(); 20]));
+    assert_eq!(contents(&call(&other, "read", json!({"keys": ["k0"]})).await.expect(200)), json!([2]));
+    assert_eq!(client.get("/v1/codeq/tenants/default/storage").await.expect(200)["bytes"], 0);
+    server.stop().await;
+}

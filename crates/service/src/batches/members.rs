@@ -196,6 +196,7 @@ pub(super) struct Admission<'a> {
     pub(super) caller: Caller<'a>,
     pub(super) members: &'a [Member<'a>],
     pub(super) parts: &'a [NewPart<'a>],
+    pub(super) demand: Demand,
     /// The policy of queues without their own.
     pub(super) general: &'a Policy,
     /// The tasks wait for `maxPending` and for the quota of live tasks. Otherwise these refuse the request.
@@ -205,14 +206,16 @@ pub(super) struct Admission<'a> {
 impl Admission<'_> {
     /// Refuses tasks that the cluster or their queues would refuse now.
     pub(super) async fn check(&self, shards: &Shards) -> ApiResult<()> {
-        shards.admit(Demand::AddsToBatch)?;
+        shards.admit(self.caller.tenant(), self.demand)?;
+        // A shard at its limit of live tasks refuses a producer, whose tasks could not start.
+        let of_queues = if self.demand == Demand::AddsToBatch { Demand::AddsTasks } else { self.demand };
         let mut by_queue: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (index, part) in self.parts.iter().enumerate() {
             by_queue.entry(part.task.command).or_default().push(index);
         }
         for (command, indexes) in by_queue {
             let shard = self.parts[indexes[0]].shard;
-            let question = queries::refusal(self.caller.tenant().clone());
+            let question = queries::refusal(self.caller.tenant().clone(), of_queues);
             if let (_, Some(rejection)) = shards.read(shard, question, Freshness::STALE).await? {
                 return Err(refusal(&rejection));
             }

@@ -8,7 +8,9 @@ use auth::Action;
 use base::codec::{Reader, Write};
 use cluster::Freshness;
 use futures_util::{StreamExt, stream};
-use queue::batches::{BatchOf, BatchView, PartView, Standing, batch_text, home_of};
+use queue::Rejection;
+use queue::admission::{Demand, Shortage};
+use queue::batches::{BatchId, BatchOf, BatchView, PartView, Standing, batch_text, home_of};
 
 use crate::batches::items::{Item, MemberQuery, ResultQuery};
 use crate::batches::resources::batch_to_api;
@@ -17,6 +19,7 @@ use crate::batches::stored::{self, TASKS_PER_READ, not_found, summary_of};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::holds::Holds;
+use crate::queries;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::room::{Reservation, UNCOUNTED_MAX};
 use crate::sight::has_task_in;
@@ -54,7 +57,21 @@ impl Batches {
     pub async fn read(&self, caller: Caller<'_>, id: &str, options: &ReadOptions) -> ApiResult<Observed<Batch>> {
         let mut batch = self.view(caller, &summary_of(self.read_id(id)?), options).await?;
         Holds::new(&self.shards).update_batch(&mut batch.value).await;
-        Ok(batch.map(|batch| batch_to_api(&batch)))
+        let is_running = batch.value.counts.active > 0;
+        let children_refused =
+            if is_running { self.refusal_of_children(caller, self.read_id(id)?).await } else { None };
+        Ok(batch.map(|batch| Batch { children_refused, ..batch_to_api(&batch) }))
+    }
+
+    /// Returns the limit that would refuse a child of the batch now.
+    async fn refusal_of_children(&self, caller: Caller<'_>, id: BatchId) -> Option<&'static str> {
+        let demand = Demand::Continues(0);
+        if let Some(refusal) = self.shards.admission().refusal(caller.tenant(), demand) {
+            return Some(if refusal.shortage == Shortage::Disk { "disk" } else { "memory" });
+        }
+        let question = queries::refusal(caller.tenant().clone(), demand);
+        let rejection = self.shards.read(home_of(&id), question, Freshness::STALE).await.ok()?.1?;
+        Some(if rejection == Rejection::TooManyTasks { "maxLiveTasks" } else { "storageQuota" })
     }
 
     /// Checks that a batch exists, and that a redrive can continue it.

@@ -53,7 +53,7 @@ impl Batches {
             let detail = "ifFailed has cancelled the task; redrive, rerun or skip the one that has failed";
             return Err(of_task(Code::InvalidDependency, detail));
         }
-        self.shards.admit(Demand::AddsToBatch)?;
+        self.shards.admit(caller.tenant(), Demand::AddsToBatch)?;
         let (own, _) =
             definition(Item { shards: &self.shards, batch: &batch, part: &part, freshness: Freshness::Linearizable })
                 .await?;

@@ -32,6 +32,7 @@ pub(super) fn batch_to_api(batch: &BatchView) -> Batch {
                 tasks: *tasks,
             })
             .collect(),
+        children_refused: None,
         final_task: progress.final_task,
         finished_at: progress.ended_at.map(wire::time),
         created_at: wire::time(batch.created_at),

@@ -134,7 +134,9 @@ impl Batches {
         let rules = change.adopt(Freshness::STALE).await?;
         let wants_to_wait = when_full.unwrap_or(self.shards.defaults().await?.when_full) == WhenFull::Wait;
         let (general, waits_for_room) = (&self.settings.policy, wants_to_wait && rules >= V0_5);
-        let admission = Admission { caller, members, parts: &parts, general, waits_for_room };
+        let request = AddTasks { tasks: parts, ..request };
+        let (parts, demand) = (&request.tasks, request.demand());
+        let admission = Admission { caller, members, parts, demand, general, waits_for_room };
         // A batch frees its memory only when it ends, so a request that only seals it needs no room.
         if (request.is_new || !parts.is_empty())
             && let Err(refusal) = admission.check(&self.shards).await
@@ -143,12 +145,12 @@ impl Batches {
         {
             return Err(refusal);
         }
-        for part in &parts {
+        for part in parts {
             if !part.task.webhook.is_empty() {
                 self.creator.webhooks().prepare(part.shard).await;
             }
         }
-        change.add(AddTasks { tenant, tasks: parts, ..request }, rules).await
+        change.add(AddTasks { tenant, ..request }, rules).await
     }
 
     /// Cancels a batch with its tasks.

@@ -6,6 +6,7 @@ mod held;
 mod parts;
 pub mod request;
 mod service;
+pub(crate) mod values;
 
 pub use parts::operation_to_api;
 pub use service::{Bulk, NewOperation, OperationFilter, StateChange};

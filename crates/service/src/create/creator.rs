@@ -17,6 +17,7 @@ use crate::create::imported::with_last_attempt;
 use crate::create::new_task::NewTask;
 use crate::create::own_values::OwnValues;
 use crate::create::routing::{Creations, Router};
+use crate::create::successor::Succession;
 use crate::create::webhooks::WebhookGate;
 use crate::error::{LegacyErrorText, rejected};
 use crate::multi_submit::Submitted;
@@ -99,6 +100,12 @@ impl TaskCreator {
     /// Returns the gate for the webhooks of tasks.
     pub fn webhooks(&self) -> &WebhookGate {
         &self.router.webhooks
+    }
+
+    /// Checks the header with which a request names the task that it continues.
+    pub async fn succession(&self, caller: Caller<'_>, header: Option<&str>) -> Succession {
+        let Some(header) = header else { return Succession::default() };
+        Box::pin(Succession::of(&self.shards, caller, header)).await
     }
 
     /// Returns the maximum number of tasks in a request.

@@ -35,7 +35,7 @@ impl<'a> KeptDetails<'a> {
         let kind = &sent.kind[..sent.kind.floor_char_boundary(TYPE_BYTES_MAX)];
         let stack = cut_middle(sent.stack, STACK_BYTES_MAX);
         let (admission, demand) = (shards.admission(), demand(message.len() + stack.len()));
-        let Some(refusal) = admission.pressure().and_then(|pressure| admission.take(&pressure, tenant, demand)) else {
+        let Some(refusal) = admission.scarcity().and_then(|scarcity| admission.take(&scarcity, tenant, demand)) else {
             return (message.into(), KeptDetails { kind, stack });
         };
         let cause = admission.cause(refusal.shortage);

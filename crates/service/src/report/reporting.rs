@@ -276,8 +276,8 @@ impl Reporting {
         }
         // The files would take their space before the operation is refused.
         let bytes = files.iter().filter_map(|(_, content)| content.as_ref()).map(Vec::len).sum();
-        if let Some(refusal) = self.shards().admission().refusal_for(tenant, Demand::EndsTask(bytes)) {
-            return Err(self.shards().admission().problem(refusal));
+        if let Some(refusal) = self.shards().admission().refusal(tenant, Demand::EndsTask(bytes)) {
+            return Err(self.shards().admission().problem(tenant, refusal));
         }
         artifacts::store(&self.checks.settings.artifacts, &subject.id, files).await?;
         self.shards().submit(subject.id.shard, proposal).await

@@ -47,7 +47,7 @@ impl<'a> Lease<'a> {
         }
     }
 
-    pub(super) fn owned_credential(self) -> OwnedCredential {
+    pub(crate) fn owned_credential(self) -> OwnedCredential {
         match self.credential {
             Credential::Token(token) => OwnedCredential::Token(token),
             Credential::Worker(worker) => OwnedCredential::Worker(worker.into()),

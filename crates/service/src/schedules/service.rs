@@ -241,7 +241,10 @@ impl Schedules {
     }
 
     fn describe(&self, (schedule, rejection): &Found) -> Schedule {
-        to_api(schedule, rejection.as_ref().map(refusal).or_else(|| self.shards.admit(Demand::AddsTasks).err()))
+        to_api(
+            schedule,
+            rejection.as_ref().map(refusal).or_else(|| self.shards.admit(&schedule.tenant, Demand::AddsTasks).err()),
+        )
     }
 }
 

@@ -270,8 +270,10 @@ impl Tasks {
         }
         let (question, admission) = (queries::storage(task.tenant.clone()), self.shards.admission());
         let (_, stored) = self.shards.read(task.id.shard, question, Freshness::Linearizable).await?;
-        let pressure = Pressure { reached_quota: stored.reached_quota(), ..admission.pressure().unwrap_or_default() };
-        Refusal::under(&pressure, Demand::GrowsPayload).map_or(Ok(()), |refusal| Err(admission.problem(refusal)))
+        let of_node = admission.scarcity().map(|scarcity| scarcity.on(&task.tenant)).unwrap_or_default();
+        let pressure = Pressure { quota: stored.reached_quota(), ..of_node };
+        Refusal::under(&pressure, Demand::GrowsPayload)
+            .map_or(Ok(()), |refusal| Err(admission.problem(&task.tenant, refusal)))
     }
 
     async fn current(&self, caller: Caller<'_>, id: TaskId) -> ApiResult<(Position, Arc<TaskView>)> {

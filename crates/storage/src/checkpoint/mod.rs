@@ -86,6 +86,11 @@ pub trait Checkpoint: Send {
         Ok(Reclaimed::All)
     }
 
+    /// Returns the size of the free pages that the file system has not taken back, in bytes. New rows use them.
+    fn kept_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns a reader of committed and shown rows, which another thread can use.
     ///
     /// # Errors

@@ -86,6 +86,8 @@ export interface Batch {
   callbacks?: { when: "ended" | "succeeded" | "died"; command: string; state: BatchMember["state"]; taskId?: string }[];
   /** The queues in which its tasks wait for room. */
   heldBy?: { command: string; limit: RoomLimit; tasks: number }[];
+  /** Why its tasks cannot add children now. Lists omit it. */
+  childrenRefused?: "memory" | "disk" | "storageQuota" | "maxLiveTasks";
   /** The number of the task whose result is that of the batch. */
   finalTask?: number;
   createdAt: string;

@@ -41,6 +41,10 @@ pub struct Batch<Name: Default = &'static str> {
     /// The first 100 queues in which its tasks, or those of its child batches, wait for room.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub held_by: Vec<BatchHold<Name>>,
+    /// Why its tasks cannot add children now. Only the read of one batch has this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["memory", "disk", "storageQuota", "maxLiveTasks"]))]
+    pub children_refused: Option<Name>,
     /// The number of its last task with `dependsOnAll`, whose result is that of the batch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub final_task: Option<u32>,

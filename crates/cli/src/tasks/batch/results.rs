@@ -58,7 +58,7 @@ pub(super) async fn list_results(client: Client, args: &ResultsArgs) -> Result<(
     }
     let (header, limit) = (&["NUMBER", "NAME", "STATE", "RESULT"], args.limit.unwrap_or(u32::MAX));
     let list = List { path: &args.target.path("/results"), query, member: "results", header, limit };
-    list.print_with(&client, format, Extras { of_table, check: Some(&check) }, row).await?;
+    list.print_with(&client, format, Extras { of_table, check: Some(&check), ..Extras::default() }, row).await?;
     if empty.get() > 0 {
         output::note(&format!(
             "warning: lines without a result: {}; their tasks have not completed, or are child batches, which need \

@@ -119,6 +119,10 @@ impl Resident {
         self.usage
     }
 
+    pub(super) fn usages(&self) -> impl Iterator<Item = (&Arc<str>, Usage)> {
+        self.usage_of_tenants.iter().map(|(tenant, usage)| (tenant, *usage))
+    }
+
     pub(super) fn usage_of(&self, tenant: &str) -> Usage {
         self.usage_of_tenants.get(tenant).copied().unwrap_or_default()
     }

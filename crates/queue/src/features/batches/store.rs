@@ -286,9 +286,20 @@ impl Batches {
         &self.archive.dormant_bytes
     }
 
-    /// Returns the size of the results and errors that resident and dormant batches keep in the checkpoint.
-    pub(crate) fn copied_bytes(&self) -> u64 {
-        (self.usage().copied_bytes + self.archive.copied_bytes.values().sum::<usize>()) as u64
+    pub(crate) fn usages(&self) -> impl Iterator<Item = (&Arc<str>, Usage)> {
+        self.resident.usages()
+    }
+
+    /// Returns a limit at which the batches of some tenant can hardly grow.
+    pub(crate) fn reached_limit(&self) -> Option<Rejection> {
+        let more = Usage { batches: 1, tasks: self.limits.step, bytes: self.limits.dormant_bytes, ..Usage::default() };
+        self.usages().find_map(|(_, usage)| usage.exceeded_by(more, &self.limits)).map(Rejection::BatchLimit)
+    }
+
+    /// Returns the sizes of the results and errors that resident and dormant batches keep in the checkpoint.
+    pub(crate) fn copies(&self) -> impl Iterator<Item = (&Arc<str>, u64)> {
+        let resident = self.usages().map(|(tenant, usage)| (tenant, usage.copied_bytes as u64));
+        resident.chain(self.archive.copied_bytes.iter().map(|(tenant, bytes)| (tenant, *bytes as u64)))
     }
 
     pub(crate) fn copied_bytes_of(&self, tenant: &str) -> u64 {

@@ -47,6 +47,8 @@ pub(crate) struct Values {
     /// The stored bytes by [`Head::owner`].
     usage: BTreeMap<u64, u64>,
     changed_usage: BTreeSet<u64>,
+    /// The names of the owners that have written since [`Op::AdoptRules`].
+    names: BTreeMap<u64, Arc<str>>,
     /// The sum of `usage`.
     bytes: u64,
     /// The rows of contents by version: those since the last freeze, and those of the save in progress.
@@ -66,7 +68,12 @@ fn members_of(set: ValueId, after: u64) -> Page {
 }
 
 impl Values {
-    pub(crate) fn put(&mut self, put: &PutValue<'_>, ctx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+    pub(crate) fn put(
+        &mut self,
+        put: &PutValue<'_>,
+        has_adopted: bool,
+        ctx: &mut Context<'_>,
+    ) -> Result<Outcome, Rejection> {
         let (now, id) = (ctx.clocks.lease, ValueId::of(put.tenant, put.key, put.member));
         let set_id = put.member.map(|_| ValueId::of_set(put.tenant, put.key));
         let is_taken = |id: ValueId| self.heads.get(id.row()).is_some_and(|head| head.id != id);
@@ -93,7 +100,10 @@ impl Values {
             head = Head { set: Some(id.row()), weight: put.weight, sum, ..head };
         }
         self.replace(id, Some(head), ctx);
-        self.recent.insert(head.version, put.content().into());
+        if has_adopted {
+            self.names.entry(head.owner).or_insert_with(|| put.tenant.into());
+        }
+        self.recent.insert(head.version, put.content(has_adopted.then_some(ctx.clocks.schedule)).into());
         self.recent_bytes += u64::from(head.bytes);
         self.first_expiry = Some(self.first_expiry.map_or(expires, |first| first.min(expires)));
         Ok(Outcome::Stored(Stored { is_new: former.is_none(), sum: head.sum }))
@@ -160,6 +170,9 @@ impl Values {
         let bytes = change(before, head.bytes.into());
         self.bytes = self.bytes - before + bytes;
         self.usage.extend((bytes > 0).then_some((head.owner, bytes)));
+        if bytes == 0 {
+            self.names.remove(&head.owner);
+        }
         self.changed_usage.insert(head.owner);
     }
 
@@ -210,8 +223,22 @@ impl Values {
         mix(mix(self.last_version) ^ self.bytes)
     }
 
-    pub(crate) fn footprint(&self) -> Footprint {
-        Footprint { memory: self.heads.resident() * HEAD.memory + self.recent_bytes, disk: self.bytes }
+    /// Returns what the values of each tenant take. Those from before version 0.6 have no name but a hash, for which it
+    /// looks among `known`.
+    pub(crate) fn footprints<'a>(&self, known: impl Iterator<Item = &'a Arc<str>>) -> Vec<(Arc<str>, Footprint)> {
+        let known = known.take(if self.names.len() < self.usage.len() { usize::MAX } else { 0 });
+        let known: BTreeMap<u64, &Arc<str>> = known.map(|name| (work_of(name).0, name)).collect();
+        let memory = u128::from(self.heads.resident() * HEAD.memory + self.recent_bytes);
+        let footprint = |(owner, disk): (&u64, &u64)| {
+            let name = self.names.get(owner).or(known.get(owner).copied());
+            let memory = (memory * u128::from(*disk) / u128::from(self.bytes)) as u64;
+            (name.cloned().unwrap_or_default(), Footprint { memory, disk: *disk })
+        };
+        self.usage.iter().map(footprint).collect()
+    }
+
+    pub(crate) fn unsaved_bytes(&self) -> u64 {
+        self.recent_bytes + self.saving.values().map(|row| row.len() as u64).sum::<u64>()
     }
 
     /// Returns whether the changes since the last freeze need more than 1/`part` of their room. They get half as much
@@ -235,7 +262,11 @@ impl Feature for Values {
         (self.saving, self.recent_bytes) = (take(&mut self.recent), 0);
         self.saving.iter().for_each(|(version, row)| changes.put_row(VALUE_CONTENTS, 0, *version as i64, Row(row)));
         for owner in take(&mut self.changed_usage) {
-            put_or_delete(changes, VALUE_USAGE, owner, self.usage.get(&owner), |bytes, row| row.number(*bytes));
+            let usage = self.usage.get(&owner).map(|bytes| (*bytes, self.names.get(&owner).map_or("", |name| name)));
+            put_or_delete(changes, VALUE_USAGE, owner, usage.as_ref(), |(bytes, name), row| {
+                row.number(*bytes);
+                row.added_text(name);
+            });
         }
     }
 
@@ -250,7 +281,9 @@ impl Feature for Values {
             Ok(())
         })?;
         rows.for_each(VALUE_USAGE, &mut |_, owner, row| {
-            let bytes = row.reader().number()?;
+            let mut row = row.reader();
+            let (bytes, name) = (row.number()?, row.added_text()?);
+            self.names.extend((!name.is_empty()).then(|| (owner as u64, name.into())));
             self.usage.insert(owner as u64, bytes);
             self.bytes += bytes;
             Ok(())

@@ -189,7 +189,7 @@ impl TaskStore {
             self.paging.expiry_frontier = self.paging.expiry_frontier.into_iter().chain([(time.0, task.key - 1)]).min();
         }
         self.cache.leave(&task.payload);
-        self.tasks.paged.change(task.sizes(), u64::saturating_add);
+        self.tasks.change_paged(task.queue, self.tasks.sizes_of(&task), u64::saturating_add);
         self.count_paged_keys(&task, true);
     }
 

@@ -1,15 +1,12 @@
 //! Which tasks with keys can leave memory, and what stays of them.
 
 use crate::state::packed::Field;
-use crate::state::paging::{HELD_BYTES, RESIDENT_BYTES};
+use crate::state::paging::{HELD_BYTES, LINE_BYTES, RESIDENT_BYTES};
 use crate::state::task::{Stage, Task};
 use crate::task::store::TaskStore;
 
 /// The number of ready tasks of a key that stay in memory without a weight: the listed one, and the front of its line.
 const STAYING_PER_KEY: u64 = 4;
-
-/// An estimate of the memory of a turn or a lane, in bytes.
-const KEY_BYTES: u64 = 150;
 
 impl TaskStore {
     /// Returns whether its keys keep a task in memory.
@@ -31,7 +28,6 @@ impl TaskStore {
         let change = |count: &mut u64| *count = if leaves { *count + 1 } else { count.saturating_sub(1) };
         if matches!(task.stage, Stage::Held) {
             change(&mut self.keyed(task.queue).paged);
-            change(&mut self.paging.held);
             self.paging.queues.insert(task.queue);
             return;
         }
@@ -50,10 +46,10 @@ impl TaskStore {
         }
     }
 
-    /// Returns the memory that paged tasks with keys take now, and what they will take beyond it when due, in bytes.
-    pub(crate) fn memory_of_paged_keys(&self) -> (u64, u64) {
+    /// Returns the memory that delayed tasks with keys which are paged out will take when due, in bytes.
+    pub(crate) fn memory_of_due_keys(&self) -> u64 {
         let (paged, delayed) = (self.tasks.paged, &self.paging.delayed_keyed);
-        let task = RESIDENT_BYTES + paged.extras / paged.tasks.max(1) + KEY_BYTES;
-        (self.paging.held * HELD_BYTES, delayed.tasks * HELD_BYTES + delayed.staying * task)
+        let task = RESIDENT_BYTES + paged.extras / paged.tasks.max(1) + LINE_BYTES;
+        delayed.tasks * HELD_BYTES + delayed.staying * task
     }
 }

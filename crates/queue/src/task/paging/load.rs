@@ -122,7 +122,7 @@ impl TaskStore {
         task.saving.save = self.saves.number.wrapping_sub(1);
         self.cache.enter(&task.payload);
         self.paging.fetched_bytes += weight(&task);
-        self.tasks.paged.change(task.sizes(), u64::saturating_sub);
+        self.tasks.change_paged(task.queue, self.tasks.sizes_of(&task), u64::saturating_sub);
         self.count_paged_keys(&task, false);
         let slot = self.tasks.slab.insert(task);
         self.watch_expiry(slot);

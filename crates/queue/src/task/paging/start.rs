@@ -104,7 +104,7 @@ impl TaskStore {
         }
         self.tasks.queues[queue as usize].delayed.retrying = backlog.retrying;
         self.tasks.change_usage(queue, rest, u64::saturating_add);
-        self.tasks.paged.change(rest, u64::saturating_add);
+        self.tasks.change_paged(queue, rest, u64::saturating_add);
         self.offer(queue);
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use base::Millis;
 use base::machine::StateMachine;
-use queue::admission::Occupant;
+use queue::account::Kind;
 use queue::{Op, Outcome, Rejection, TaskId};
 
 use super::examples::{create, mail, run, save_and_evict};
@@ -73,6 +73,5 @@ fn repeat(member: &mut Member, number: usize) -> Outcome {
 }
 
 fn resident_keys(member: &Member) -> u64 {
-    let keys = member.usage().occupants.into_iter().find(|(occupant, _)| *occupant == Occupant::Keys);
-    keys.expect("the usage has keys").1.memory / 200
+    member.shard.footprint(Kind::Keys).memory / 200
 }

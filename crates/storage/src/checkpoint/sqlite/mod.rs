@@ -481,6 +481,10 @@ impl Checkpoint for SqliteCheckpoint {
         }
     }
 
+    fn kept_bytes(&self) -> u64 {
+        self.usage.kept_bytes()
+    }
+
     fn show(&mut self, meta: &Meta) -> Result<(), StorageError> {
         // Only a commit lets SQLite use its log again, so many lists in a row could fill a small disk.
         let log_bytes = std::fs::metadata(install::log_of(&self.path)).map_or(0, |log| log.len());

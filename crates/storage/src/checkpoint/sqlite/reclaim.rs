@@ -48,14 +48,22 @@ pub(super) struct Usage {
     is_unfinished: bool,
     /// Highest number of pages in SQLite's log in the previous and in the current period.
     log_pages: [u64; 2],
+    free_pages: u64,
+    /// The size of a page, if the file system has refused the last hole.
+    kept_page_bytes: u64,
 }
 
 impl Usage {
     /// Notes the current number of free pages.
     pub(super) fn on_free_pages(&mut self, count: u64) {
+        self.free_pages = count;
         for pages in [&mut self.untouched, &mut self.idle, &mut self.returned] {
             *pages = count.min(*pages);
         }
+    }
+
+    pub(super) fn kept_bytes(&self) -> u64 {
+        self.free_pages * self.kept_page_bytes
     }
 
     /// Notes the number of pages in SQLite's log after a commit.
@@ -186,11 +194,11 @@ impl FreeList<'_> {
                 continue;
             }
             if let Err(cause) = self.punch_pages(&self.leaves(trunk)?) {
-                usage.returned = usage.idle;
+                (usage.returned, usage.kept_page_bytes) = (usage.idle, self.page_bytes);
                 let file = self.path.display().to_string();
                 return Ok(Reclaimed::Refused(StorageError::failed("return the free pages of", &file, cause)));
             }
-            usage.returned = top;
+            (usage.returned, usage.kept_page_bytes) = (top, 0);
             if start.elapsed() >= STEP_MAX {
                 return Ok(Reclaimed::Part);
             }

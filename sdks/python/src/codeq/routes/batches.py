@@ -95,6 +95,8 @@ class Batch:
     """The batch in which this one counts as a task."""
     callbacks: tuple[BatchCallbackState, ...] = ()
     held_by: tuple[BatchHold, ...] = ()
+    children_refused: str | None = None
+    """Why its tasks cannot add children now, such as `memory`. Lists omit it."""
     final_task: int | None = None
     """The number of the task whose result is that of the batch."""
     finished_at: datetime | None = None

@@ -1,0 +1,216 @@
+//! The node's side of [admission](queue::admission): the pressure on the memory and the disks of the members, and the
+//! problem that says what uses them.
+//!
+//! The node that receives a request checks these, and not the leader, so that no refused payload travels to a member
+//! that lacks memory, and a leader of any release can be asked.
+
+mod advice;
+mod order;
+
+use std::sync::Arc;
+
+use api::{Code, Problem};
+use cluster::{Handle, Overdraft};
+use parking_lot::Mutex;
+use queue::QueueMachine;
+use queue::account::Account;
+use queue::admission::{Demand, Footprint, Level, Pressure, ShardUsage, Shortage, admit};
+use queue::version::V0_6;
+
+use crate::error::{LegacyErrorText, rejected};
+
+/// The data of the tenants explain a shortage if they take at least 1/`EXPLAINING_PART` of what is used.
+const EXPLAINING_PART: u64 = 8;
+
+/// The weight from which a refusal advises a tenant to delete its data.
+const ADVISED_WEIGHT_MIN: f64 = 0.25;
+
+/// Growth counts this many times until the usage shows it, because the other nodes admit some too.
+const ADMITTING_NODES: u64 = 3;
+
+/// Workers that drain a backlog fill caches, saves and the log, which producers alone leave almost empty. For that, a
+/// node reserves this much for each task that stays in memory, up to 1/`DRAIN_PART` of its budget and the maximum.
+const DRAIN_BYTES_PER_TASK: u64 = 512;
+const DRAIN_PART: u64 = 6;
+const DRAIN_BYTES_MAX: u64 = 64 << 20;
+
+/// Compares demands with the memory and the disks of the members.
+#[derive(Clone)]
+pub struct Admission {
+    node: Handle<QueueMachine>,
+    shares: Arc<Mutex<Arc<Shares>>>,
+    /// The growth that this node has admitted to full disks since the last reading of the usage, and before it.
+    recent_growth: Arc<Mutex<[u64; 2]>>,
+}
+
+/// The last account, with its sum and with the maximum of any tenant.
+#[derive(Default)]
+struct Shares {
+    account: Arc<Account>,
+    total: Footprint,
+    largest: Footprint,
+}
+
+/// A moment at which the memory or the disks are almost full.
+pub struct Scarcity {
+    memory: Option<Scarce>,
+    disk: Option<Scarce>,
+    shares: Arc<Shares>,
+}
+
+#[derive(Clone, Copy)]
+struct Scarce {
+    overdraft: Overdraft,
+    /// Selects the resource.
+    bytes: fn(Footprint) -> u64,
+    /// Whether the data of the tenants are the cause.
+    is_explained: bool,
+    /// Whether small tenants are spared. An older member does not report its overdraft.
+    has_order: bool,
+}
+
+/// A demand that was not admitted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) demand: Demand,
+    pub(crate) shortage: Shortage,
+}
+
+impl Scarcity {
+    /// Returns the pressure on a tenant.
+    pub fn on(&self, tenant: &str) -> Pressure {
+        self.with_growth(tenant, 0)
+    }
+
+    fn with_growth(&self, tenant: &str, disk_bytes: u64) -> Pressure {
+        let level = |scarce: Option<Scarce>, growth| {
+            let weight = |scarce: Scarce| if scarce.has_order { self.weight(scarce, tenant) } else { 1.0 };
+            scarce.map_or(Level::Enough, |scarce| order::level(scarce.overdraft, weight(scarce), growth))
+        };
+        Pressure { memory: level(self.memory, 0), disk: level(self.disk, disk_bytes), ..Pressure::default() }
+    }
+
+    fn weight(&self, Scarce { bytes, .. }: Scarce, tenant: &str) -> f64 {
+        let own = self.shares.account.tenants.get(tenant).map_or(0, |own| bytes(own.total));
+        own as f64 / bytes(self.shares.largest).max(1) as f64
+    }
+
+    /// Returns what a tenant can do about a resource, if the data of the tenants fill it.
+    fn advice(&self, scarce: Option<Scarce>, tenant: &str) -> Option<String> {
+        let scarce = scarce.filter(|scarce| scarce.is_explained)?;
+        let own = self.shares.account.tenants.get(tenant).filter(|_| self.weight(scarce, tenant) >= ADVISED_WEIGHT_MIN);
+        let Some((name, remedy)) = own.and_then(|own| own.largest_kind(scarce.bytes)).map(advice::remedy) else {
+            return Some(advice::OF_OTHERS.into());
+        };
+        Some(format!("this tenant uses much of it, mostly for {name}; {remedy}. `codeq usage` has the details"))
+    }
+}
+
+impl Admission {
+    pub(crate) fn new(node: Handle<QueueMachine>) -> Admission {
+        Admission { node, shares: Arc::default(), recent_growth: Arc::default() }
+    }
+
+    /// Makes the node reserve what the tasks of its shards will need.
+    pub fn set_usage(&self, usage: &[ShardUsage]) {
+        let Footprint { memory, disk } = usage.iter().map(ShardUsage::reserve).sum();
+        let staying_tasks: u64 = usage.iter().map(|shard| shard.staying_tasks).sum();
+        let drain_max = (self.node.memory_budget().unwrap_or(0) / DRAIN_PART).min(DRAIN_BYTES_MAX);
+        self.node.reserve(memory + (staying_tasks * DRAIN_BYTES_PER_TASK).min(drain_max), disk);
+        self.node.expect_disk_use(usage.iter().map(|shard| shard.expected_bytes).sum());
+        let mut growth = self.recent_growth.lock();
+        *growth = [0, growth[0]];
+    }
+
+    /// Replaces the account by which tenants are refused.
+    pub fn set_account(&self, account: Account) {
+        let totals = || account.tenants.values().map(|tenant| tenant.total);
+        let most = |bytes: fn(Footprint) -> u64| totals().map(bytes).max().unwrap_or(0);
+        let (total, largest) = (totals().sum(), Footprint { memory: most(|of| of.memory), disk: most(|of| of.disk) });
+        *self.shares.lock() = Arc::new(Shares { account: account.into(), total, largest });
+    }
+
+    /// Returns the last account.
+    pub fn account(&self) -> Arc<Account> {
+        self.shares.lock().account.clone()
+    }
+
+    /// Returns what is scarce, if anything is.
+    pub fn scarcity(&self) -> Option<Scarcity> {
+        let (memory, disk) = (self.node.memory_overdraft(), self.node.disk_overdraft());
+        memory.or(disk)?;
+        let (shares, is_current) = (self.shares.lock().clone(), self.node.behind(V0_6).is_none());
+        let scarce = |overdraft, bytes: fn(Footprint) -> u64, used: u64| {
+            let is_explained = bytes(shares.total) > used / EXPLAINING_PART;
+            Scarce { overdraft, bytes, is_explained, has_order: is_explained && is_current }
+        };
+        let memory_used = if self.node.is_bloated() { u64::MAX } else { self.node.memory_used().unwrap_or(0) };
+        let memory = memory.map(|overdraft| scarce(overdraft, |of| of.memory, memory_used));
+        let disk = disk.map(|overdraft| scarce(overdraft, |of| of.disk, self.disk_used()));
+        Some(Scarcity { memory, disk, shares })
+    }
+
+    fn disk_used(&self) -> u64 {
+        self.node.disk_space().map_or(0, |(free, total)| total.saturating_sub(free))
+    }
+
+    /// Returns the refusal of a tenant's demand, if there is no room for it. It takes no room.
+    pub(crate) fn refusal(&self, tenant: &str, demand: Demand) -> Option<Refusal> {
+        self.refusal_under(&self.scarcity()?, tenant, demand)
+    }
+
+    fn refusal_under(&self, scarcity: &Scarcity, tenant: &str, demand: Demand) -> Option<Refusal> {
+        let growth = match demand.growth_bytes() {
+            0 => 0,
+            bytes => (bytes + self.recent_growth.lock().iter().sum::<u64>()) * ADMITTING_NODES,
+        };
+        Refusal::under(&scarcity.with_growth(tenant, growth), demand)
+    }
+
+    /// Takes the room for a tenant's demand, or returns its refusal.
+    pub(crate) fn take(&self, scarcity: &Scarcity, tenant: &str, demand: Demand) -> Option<Refusal> {
+        let refusal = self.refusal_under(scarcity, tenant, demand);
+        if refusal.is_none() && scarcity.disk.is_some() {
+            self.recent_growth.lock()[0] += demand.growth_bytes();
+        }
+        refusal
+    }
+
+    /// Says what is full.
+    pub(crate) fn cause(&self, shortage: Shortage) -> String {
+        let (resource, member, setting) = match shortage {
+            Shortage::Disk => ("disk", self.node.lacks_room(), "storage.diskLow"),
+            _ => ("memory", self.node.lacks_memory(), "memory.budget"),
+        };
+        let member = member.map_or("a member".into(), |name| format!("member {name}"));
+        format!("the {resource} of {member} is almost full ({setting})")
+    }
+
+    /// Returns the problem for the client.
+    pub(crate) fn problem(&self, tenant: &str, Refusal { demand, shortage }: Refusal) -> Box<Problem> {
+        let of_data = |resource: fn(&Scarcity) -> Option<Scarce>| {
+            self.scarcity().and_then(|scarcity| scarcity.advice(resource(&scarcity), tenant))
+        };
+        let (advice, retry_after) = match shortage {
+            Shortage::Limit(rejection) => return rejected(&rejection, LegacyErrorText::Tasks, None),
+            Shortage::Memory if self.node.is_bloated() => ("retry at another node".into(), 1_000),
+            Shortage::Memory => (of_data(|of| of.memory).unwrap_or(advice::OF_NODE.into()), 1_000),
+            Shortage::Disk if self.node.sqlite_log_bytes() > self.disk_used() / 4 => (advice::OF_READER.into(), 5_000),
+            Shortage::Disk => (of_data(|of| of.disk).unwrap_or(advice::OF_OTHER_FILES.into()), 5_000),
+        };
+        let refused = match demand {
+            Demand::EndsTask(bytes) | Demand::GrowsTask(bytes) => {
+                format!(", and has no room for these {bytes} bytes now")
+            }
+            _ => String::new(),
+        };
+        let detail = format!("{}{refused}: {advice}", self.cause(shortage));
+        Box::new(Problem::new(Code::NoSpace, detail).retry_after(retry_after))
+    }
+}
+
+impl Refusal {
+    pub(crate) fn under(pressure: &Pressure, demand: Demand) -> Option<Refusal> {
+        admit(demand, pressure).err().map(|shortage| Refusal { demand, shortage })
+    }
+}
