@@ -3,11 +3,12 @@
 //! In each round, clients create and work, the operator may act, and the clock skips ahead. A run continues after a
 //! broken promise, and reports the first and the worst case of each.
 //!
-//! Reading order: `run`, `producers`, `workers`, `audit`, `operator`. `lifetimes` states how long things last.
+//! Reading order: `run`, `producers`, `workers`, `audit`, `operator`, `flood`. `lifetimes` states how long things last.
 
 mod audit;
 mod clock;
 mod draw;
+mod flood;
 mod footprint;
 mod lifetimes;
 mod operator;
@@ -35,6 +36,9 @@ use crate::cluster::NODES;
 
 /// A time with one pace of work, which may end early.
 const SEASON: u64 = 10 * DAY;
+
+/// The first season ends with a flood, and then one in this number.
+const FLOOD_SEASONS: u64 = 8;
 
 /// Number of rounds with the released program before an upgrade.
 const RELEASED_ROUNDS: usize = 10;
@@ -98,6 +102,10 @@ impl Run {
                 self.round(pace)?;
                 self.audit()?;
                 self.operate()?;
+            }
+            if self.course.0.one_in(FLOOD_SEASONS) || end == SEASON {
+                self.last_action = "a flood";
+                self.flood()?;
             }
             self.skip(end.saturating_sub(self.servers.clock.age()))?;
             self.audit()?;

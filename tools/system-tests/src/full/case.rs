@@ -1,12 +1,15 @@
-//! One case: fill, kill, fill again, repeat a key, drain, and create tasks again.
+//! One case. The usual course: fill, kill, fill again, repeat a key, drain, and create tasks again.
 
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
 
 use crate::connections::{Servers, while_progressing};
+use crate::full::drains::Drain;
+use crate::full::floods::Flood;
 use crate::full::kinds::{Kind, QUEUE};
 use crate::full::producers::{Producers, REFUSED_FOR};
 use crate::full::workers;
@@ -18,16 +21,40 @@ const MEMORY_BYTES: u64 = 256 << 20;
 /// The command that deletes large tasks if no refusal names one.
 const CLEANUP: &str = "codeq task cleanup --older-than 0s";
 
-/// A kind of tasks on a number of nodes with a size of disks.
+/// What a case does.
+#[derive(Clone, Copy)]
+pub(super) enum Course {
+    Fill(Kind),
+    Flood(Flood),
+    Drain(Drain),
+}
+
+impl Course {
+    pub(super) fn all() -> impl Iterator<Item = Course> {
+        let fills = Kind::value_variants().iter().copied().map(Course::Fill);
+        let floods = Flood::value_variants().iter().copied().map(Course::Flood);
+        fills.chain(floods).chain(Drain::value_variants().iter().copied().map(Course::Drain))
+    }
+
+    pub(super) fn name(self) -> String {
+        match self {
+            Course::Fill(kind) => kind.name(),
+            Course::Flood(flood) => flood.name(),
+            Course::Drain(drain) => drain.name(),
+        }
+    }
+}
+
+/// A course on a number of nodes with a size of disks.
 pub(super) struct Case {
-    pub(super) kind: Kind,
+    pub(super) course: Course,
     pub(super) node_count: usize,
     pub(super) disk_mib: u64,
 }
 
 impl Case {
     pub(super) fn name(&self) -> String {
-        format!("{}-{}x{}MiB", self.kind.name(), self.node_count, self.disk_mib)
+        format!("{}-{}x{}MiB", self.course.name(), self.node_count, self.disk_mib)
     }
 
     /// Runs the case and prints its figures. After a failure, also prints the ends of the logs.
@@ -36,13 +63,18 @@ impl Case {
         println!("-- {name}");
         let mut nodes = Nodes::new(codeq, &name, self.node_count, MEMORY_BYTES)?.on_disks(self.disk_mib << 20)?;
         nodes.options.extend((self.node_count > 1).then_some("--election-timeout=3s"));
-        self.play(&mut nodes).inspect_err(|_| nodes.print_logs())
+        nodes.start()?;
+        let played = match self.course {
+            Course::Fill(kind) => self.play(kind, &mut nodes),
+            Course::Flood(flood) => flood.play(&nodes),
+            Course::Drain(drain) => drain.play(&nodes),
+        };
+        nodes.cluster.check_running().and(played).inspect_err(|_| nodes.print_logs())
     }
 
-    fn play(&self, nodes: &mut Nodes) -> Result<()> {
-        let producers = &Producers::new(Servers::new(nodes.addrs(), QUEUE), self.kind, self.disk_mib);
-        let (kind, servers) = (self.kind, &producers.servers);
-        nodes.start()?;
+    fn play(&self, kind: Kind, nodes: &mut Nodes) -> Result<()> {
+        let producers = &Producers::new(Servers::new(nodes.addrs(), QUEUE), kind, self.disk_mib);
+        let servers = &producers.servers;
         if kind == Kind::Retention {
             nodes.run(["queue", "policy", "set", QUEUE, "--retention", "5s"])?;
         }
@@ -67,7 +99,7 @@ impl Case {
         nodes.watch("refill", servers, || producers.fill())?;
         nodes.watch("repeat", servers, || repeat_key(servers, producers, &first))?;
         nodes.watch("drain", servers, || workers::drain(kind, producers))?;
-        nodes.watch("recover", servers, || recover(nodes, self, producers))?;
+        nodes.watch("recover", servers, || recover(nodes, kind, self.disk_mib, producers))?;
         nodes.kill_all()
     }
 }
@@ -104,24 +136,23 @@ fn repeat_key(servers: &Servers, producers: &Producers, first: &str) -> Result<(
 }
 
 /// Checks that the drained servers accept tasks, after at most one command.
-fn recover(nodes: &Nodes, case: &Case, producers: &Producers) -> Result<()> {
+fn recover(nodes: &Nodes, kind: Kind, disk_mib: u64, producers: &Producers) -> Result<()> {
     let begun = Instant::now();
     let named = wait_for_room(nodes, producers, |refusal| {
         let command = refusal.split('`').skip(1).step_by(2).find(|quoted| quoted.starts_with("codeq "))?;
-        (case.kind != Kind::Retention && begun.elapsed() >= REFUSED_FOR).then(|| command.to_owned())
+        (kind != Kind::Retention && begun.elapsed() >= REFUSED_FOR).then(|| command.to_owned())
     })?;
     let command = match named {
-        Some(command) if case.kind == Kind::Keyed && !command.contains("--keyed") => command + " --keyed",
         Some(command) => command,
-        None if case.kind == Kind::Large => CLEANUP.to_owned(),
+        None if kind == Kind::Large => CLEANUP.to_owned(),
         None => return Ok(()),
     };
     println!("running `{command}`");
     nodes.run(command.split_whitespace().skip(1))?;
-    if case.kind == Kind::Large {
+    if kind == Kind::Large {
         let used = while_progressing(|| {
             Ok(match nodes.used_mib()? {
-                used if used <= case.disk_mib / 3 => ControlFlow::Break(used),
+                used if used <= disk_mib / 3 => ControlFlow::Break(used),
                 used => ControlFlow::Continue(format!("{used} MiB of a disk are in use after `{command}`")),
             })
         })?;

@@ -1,20 +1,21 @@
 //! Fills servers with little memory and small disks until they refuse tasks, and checks that they restart, drain and
 //! accept tasks again. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `case`, `kinds`, `producers`, `workers`. `writes` is a check of its own.
+//! Reading order: `case`, `kinds`, `producers`, `workers`. `floods` and `drains` have other courses. `writes` is a check of its own.
 
 mod case;
+mod drains;
+mod floods;
 mod kinds;
 mod producers;
+mod tenant;
 mod workers;
 mod writes;
 
 use anyhow::{Result, anyhow, ensure};
-use clap::ValueEnum;
 
 use crate::cluster::NODES;
-use crate::full::case::Case;
-use crate::full::kinds::Kind;
+use crate::full::case::{Case, Course};
 use crate::variables::{self, read};
 
 /// Runs the cases that the [`variables`] select, and prints their figures. Mounting the disks requires root.
@@ -24,9 +25,8 @@ use crate::variables::{self, read};
 pub fn test() -> Result<()> {
     let program = variables::program()?;
     let only = read::<String>(variables::ONLY)?.unwrap_or_else(|| names().join(","));
-    let kinds = only.split(',').filter(|name| *name != WRITES);
-    let kinds = kinds.map(|name| Kind::from_str(name, false).map_err(|why| anyhow!("{}: {why}", variables::ONLY)));
-    let kinds = kinds.collect::<Result<Vec<Kind>>>()?;
+    let named = |name| Course::all().find(|course| course.name() == name).ok_or(anyhow!("no case is named {name}"));
+    let courses = only.split(',').filter(|name| *name != WRITES).map(named).collect::<Result<Vec<_>>>()?;
     let node_counts = read::<usize>(variables::NODES)?.map_or(vec![1, NODES], |count| vec![count]);
     let disks_mib = read::<u64>(variables::DISK_MIB)?.map_or(vec![256, 1024], |mib| vec![mib]);
     let mut failed = Vec::new();
@@ -41,8 +41,8 @@ pub fn test() -> Result<()> {
     }
     for &node_count in &node_counts {
         for &disk_mib in &disks_mib {
-            for &kind in &kinds {
-                let case = Case { kind, node_count, disk_mib };
+            for &course in &courses {
+                let case = Case { course, node_count, disk_mib };
                 record(case.name(), case.run(&program));
             }
         }
@@ -54,7 +54,7 @@ pub fn test() -> Result<()> {
 /// The name of the check of how often a payload is written.
 pub const WRITES: &str = "writes";
 
-/// The names that select cases: each kind of tasks, and [`WRITES`].
+/// The names that select cases: each course, and [`WRITES`].
 pub fn names() -> Vec<String> {
-    Kind::value_variants().iter().map(|kind| kind.name()).chain([WRITES.to_owned()]).collect()
+    Course::all().map(Course::name).chain([WRITES.to_owned()]).collect()
 }
