@@ -107,6 +107,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the cluster refuses new tasks because a member is near its memory budget: add workers, purge queues or add memory"
+      - alert: CodeqLimitReached
+        expr: max by (job) (codeq_alarms{kind="limit-reached"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "a limit of a shard refuses new work: codeq status names it, and codeq usage shows which tenant has reached it"
       - alert: CodeqDiskFilling
         expr: predict_linear(codeq_disk_free_bytes[1h], 6 * 3600) < 0 and codeq_disk_free_bytes / codeq_disk_size_bytes < 0.4
         for: 15m
