@@ -64,7 +64,7 @@ families! {
         "Time for which the oldest ready task has waited. Absent for queues without ready tasks.";
     TASKS_PAGED Gauge "codeq_tasks_paged" [] "Ready and delayed tasks that this node has only on disk.";
     USAGE Gauge "codeq_usage_bytes" ["resource", "kind", "command"]
-        "Estimated memory or disk space that a kind of data takes on this node. The command is empty for data of no queue.";
+        "Estimated memory or disk space of a kind of data on this node. The command is empty for data of no queue.";
     BATCHES_OPEN Gauge "codeq_batches_open" []
         "Batches that are open or running, in the shards that this node leads.";
     BATCH_OLDEST_AGE Gauge "codeq_batch_oldest_age_seconds" []

@@ -71,8 +71,8 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::Overloaded, "the task changed during the request; retry the request").retry_after(1000)
         }
         Rejection::TooManyTasks => {
-            let detail = "the shard has as many live tasks as limits.maxLiveTasks allows for all tenants together; retry \
-                          after workers have finished some. `codeq usage` shows the queues of this tenant";
+            let detail = "the shard has as many live tasks as limits.maxLiveTasks allows for all tenants together; \
+                          retry after workers have finished some. `codeq usage` shows the queues of this tenant";
             Problem::new(Code::NoSpace, detail).retry_after(1000)
         }
         Rejection::IsLeased => Problem::new(

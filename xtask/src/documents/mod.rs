@@ -107,6 +107,7 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/operate/shards.md",
     "docs/operate/failures.md",
     "docs/operate/observe.md",
+    "docs/operate/capacity.md",
     "docs/operate/elections.md",
     "docs/upgrade.md",
     "docs/coming-from/celery.md",

@@ -41,6 +41,7 @@ const KNOWN_CYCLES: &[KnownCycle] = &[
             "checkpoint::sqlite::lookup",
             "checkpoint::sqlite::pin",
             "checkpoint::sqlite::reclaim",
+            "checkpoint::sqlite::runs",
             "checkpoint::sqlite::salvage",
             "checkpoint::sqlite::scan",
             "checkpoint::sqlite::scrub",

@@ -53,7 +53,8 @@ mod tests {
     #[test]
     fn each_tenant_has_a_sum_and_its_rows() {
         let report = r#"{"node": {"name": "a", "memoryUsedBytes": 1048576, "memoryBudgetBytes": 3221225472},
-            "omittedTenants": 2, "tenants": [{"tenantId": "acme", "memoryBytes": 1536, "diskBytes": 9, "refused": "newWork",
+            "omittedTenants": 2, "tenants": [{"tenantId": "acme", "memoryBytes": 1536, "diskBytes": 9,
+            "refused": "newWork",
             "rows": [{"kind": "tasks", "command": "mail", "memoryBytes": 1536, "diskBytes": 9}]}]}"#;
         let expected = [
             "node a; 1.0 MiB of 3.0 GiB of memory in use",

@@ -12,12 +12,10 @@ use tokio::time::Instant;
 
 use crate::artifact::NewArtifact;
 use crate::batch_results::DependencyDetails;
-use crate::children::Children;
 use crate::client::Client;
 use crate::error::Error;
 use crate::lock::lock;
 use crate::task::{Task, rfc3339};
-use crate::worker::capacity;
 use crate::worker::lease::Lease;
 use crate::worker::log_buffer::LogBuffer;
 use crate::worker::stop::{Signal, Stop};
@@ -145,17 +143,6 @@ impl Job {
         }
         buffer.add(&line);
         log.added.notify_one();
-    }
-
-    /// Adds tasks or a child batch to the batch of this task, which ends only after them. Returns the id of the batch
-    /// that has the tasks.
-    ///
-    /// # Errors
-    /// See [`Client::add_children`]. If the handler returns the error for a lack of capacity, the worker releases the
-    /// task, and the attempt does not count.
-    pub async fn add(&self, children: Children) -> Result<String, Error> {
-        let Task { id, lease_token, .. } = self.task();
-        self.client().add_children_with(id, lease_token, children, |call| capacity::call(self, call)).await
     }
 
     /// Returns the tasks on which this one depends, or for the callback task `died` the one that has failed. Reads the

@@ -33,6 +33,7 @@
 
 mod attempt;
 mod capacity;
+mod children;
 mod claim;
 mod event;
 mod failure;

@@ -1,10 +1,8 @@
 //! Tests that a lack of capacity costs no attempt.
 
-use std::time::Duration;
-
 use codeq_client::{Children, Client, Failure, Job, NewTask};
+use harness::until;
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
 use crate::scripted::{Scripted, Seen};
 
@@ -57,12 +55,8 @@ async fn only_refused_requests_of_a_leased_task_release_it() {
     let server = Scripted::start(script).await;
     let client = Client::builder([&server.url]).build().unwrap();
     let releases = |id| server.seen(&format!("POST /v1/codeq/tasks/{id}/abandon"));
-    let until = async {
-        while releases("result").is_empty() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let summary = client.worker().slots(6).handle("a", handle).run(until).await.expect("it runs");
+    let end = async { _ = until("the last release", async || releases("result").len(), |count| *count > 0).await };
+    let summary = client.worker().slots(6).handle("a", handle).run(end).await.expect("it runs");
     assert_eq!((summary.released, summary.failed, summary.lost), (4, 2, 0));
     for id in ["save", "children", "text", "result"] {
         assert_eq!(releases(id)[0].body["delaySeconds"], 5.0, "{id}");

@@ -9,6 +9,7 @@ pub(crate) mod alarms;
 mod contacts;
 pub(crate) mod disk;
 pub(crate) mod exchange;
+mod fullness;
 mod members;
 pub(crate) mod memory;
 pub(crate) mod monitor;

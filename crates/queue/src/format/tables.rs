@@ -307,7 +307,9 @@ pub(crate) const TABLES: &[Table] = &[
     Table {
         name: "value_contents",
         sliced: false,
-        columns: columns! { tenant TEXT NULL, name TEXT NULL, member TEXT NULL, content TEXT NULL, written_at INTEGER NULL },
+        columns: columns! {
+            tenant TEXT NULL, name TEXT NULL, member TEXT NULL, content TEXT NULL, written_at INTEGER NULL,
+        },
         indexes: &[],
     },
     Table {

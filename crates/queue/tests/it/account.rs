@@ -47,7 +47,7 @@ fn with_weights(count: usize) -> QueuePolicy {
 /// Goal: whatever a tenant stores is its largest kind, also after a restart, and counts for no other tenant.
 #[test]
 fn each_kind_is_in_the_account() {
-    let large = &[b'1'; 100_000];
+    let large = &*vec![b'1'; 100_000];
     let end = |shard: &mut Shard, create: Create<'_>, end: End<'_>| {
         shard.apply(&Op::Create(Create { max_attempts: Some(1), ..create }));
         let grant = claim(shard, "w").unwrap();
@@ -60,7 +60,7 @@ fn each_kind_is_in_the_account() {
         (Kind::Results, &|shard| end(shard, mail(b"1"), End::complete(large, ""))),
         (Kind::DeadLetters, &|shard| end(shard, mail(large), End::nack(None, "no"))),
         (Kind::Keys, &|shard| end(shard, mail(large).keyed("k"), End::complete(b"1", ""))),
-        (Kind::Batches, &|shard| _ = batch_steps::create(shard, 1, waiting())),
+        (Kind::Batches, &|shard| batch_steps::create(shard, 1, waiting())),
         (Kind::Schedules, &|shard| drop(shard.apply(&Op::Schedule(ScheduleOp::Set(schedule.clone().into()))))),
         (Kind::Policies, &|shard| drop(shard.apply(&set_policy("mail", with_weights(1_000))))),
     ];
@@ -86,7 +86,7 @@ fn the_account_has_all_pages() {
 /// Goal: a task reserves a result as large as its payload, within two limits, unless it is older than the upgrade.
 #[test]
 fn a_task_reserves_its_result() {
-    let (mut shard, bytes) = (Shard::new(0), [b'1'; 100_000]);
+    let (mut shard, bytes) = (Shard::new(0), vec![b'1'; 100_000]);
     shard.apply(&Op::Create(mail(&bytes[..5_000])));
     shard.apply(&ADOPT);
     assert_eq!(shard.usage().result_bytes, 0);

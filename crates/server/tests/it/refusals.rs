@@ -34,8 +34,8 @@ async fn statuses(client: &Client, leased: &Value, payload: u64) -> [u16; 3] {
     .map(|status| if status < 300 { 200 } else { status })
 }
 
-/// Goal: the large tenant is refused before the small one, and new work before growth. The small one learns nothing about
-/// the other. Method: the budget is so small that 200 schedules explain its use.
+/// Goal: the large tenant is refused before the small one, and new work before growth. The small one learns nothing
+/// about the other. Method: the budget is so small that 200 schedules explain its use.
 #[tokio::test]
 async fn the_largest_tenant_is_refused_first() {
     let mut labelled = settings();

@@ -1,4 +1,4 @@
-//! One tenant fills the servers with one kind of data, while a quiet one works. Then the advice of the refusal must help.
+//! One tenant fills the servers with one kind of data, while a quiet one works. Then the refusal's advice must help.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -38,7 +38,7 @@ pub(super) enum Flood {
     Batches,
     /// Values of 50 kB.
     Values,
-    /// Schedules with payloads of 100 kB.
+    /// Schedules with payloads of 15 kB.
     Schedules,
     /// Policies with 1,000 weights.
     Policies,
@@ -122,15 +122,15 @@ impl Flooder {
                 task[field] = json!(format!("{name}-{number}"));
                 task
             };
-            (0..count).map(with_key).collect()
+            Vec::from_iter((0..count).map(with_key))
         };
         let (method, path, body) = match self.kind {
-            Flood::Tasks => return self.create(keyed(500, "fairnessKey", 500), None),
-            Flood::Results => return self.create(vec![task(1); 20], Some(completion(20_000))),
-            Flood::Keys => return self.create(keyed(2_000, "idempotencyKey", 100), Some(completion(1))),
+            Flood::Tasks => return self.create(&keyed(500, "fairnessKey", 500), None),
+            Flood::Results => return self.create(&vec![task(1); 20], Some(completion(20_000))),
+            Flood::Keys => return self.create(&keyed(2_000, "idempotencyKey", 100), Some(completion(1))),
             Flood::DeadLetters => {
                 let failure = json!({ "status": "FAILED", "retryable": true, "error": "no" });
-                return self.create(vec![task(20_000); 20], Some(failure));
+                return self.create(&vec![task(20_000); 20], Some(failure));
             }
             Flood::Batches => {
                 let mut tasks =
@@ -142,7 +142,7 @@ impl Flooder {
                 ("POST", "values/put".into(), json!({ "key": name, "value": filler(50_000), "ttlSeconds": 9_000 }))
             }
             Flood::Schedules => {
-                let schedule = json!({ "intervalSeconds": 9_000, "task": { "payload": filler(100_000) } });
+                let schedule = json!({ "intervalSeconds": 9_000, "task": { "payload": filler(15_000) } });
                 ("PUT", format!("schedules/{QUEUE}/{name}"), schedule)
             }
             Flood::Policies => {
@@ -156,7 +156,7 @@ impl Flooder {
     }
 
     /// Creates tasks. With `end`, it first ends all that it has.
-    fn create(&mut self, tasks: Vec<Value>, end: Option<Value>) -> Result<Offered> {
+    fn create(&mut self, tasks: &[Value], end: Option<Value>) -> Result<Offered> {
         let Some(end) = end else { return self.tenant.offer("POST", "tasks/batch", &json!({ "tasks": tasks })) };
         let mut refused = Vec::new();
         for task in std::mem::take(&mut self.unreported) {

@@ -1,7 +1,8 @@
 //! Fills servers with little memory and small disks until they refuse tasks, and checks that they restart, drain and
 //! accept tasks again. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `case`, `kinds`, `producers`, `workers`. `floods` and `drains` have other courses. `writes` is a check of its own.
+//! Reading order: `case`, `kinds`, `producers`, `workers`. `floods` and `drains` have other courses, and `writes`
+//! is a check of its own.
 
 mod case;
 mod drains;
