@@ -73,7 +73,7 @@ impl Capacity<'_> {
     fn pressure(&self, tenant: Option<&str>) -> Pressure {
         let (tasks, most) = (self.store.tasks().len() as u64, self.limits.live_tasks);
         Pressure {
-            live_tasks: if most > 0 { Level::at_limit(tasks, most) } else { Level::Enough },
+            live_tasks: if most > 0 { Level::of_tasks(tasks, most) } else { Level::Enough },
             quota: tenant.and_then(|tenant| self.stored(tenant).reached_quota()),
             ..Pressure::default()
         }

@@ -3,7 +3,7 @@
 
 use crate::format::create::{decode_creation, plain_creation};
 use crate::task::store::TaskStore;
-use crate::types::admission::GROWTH_FACTOR;
+use crate::types::admission::Level;
 use crate::types::batches::RoomLimit;
 use crate::types::create::Create;
 use crate::types::rejection::Rejection;
@@ -11,22 +11,22 @@ use crate::types::rejection::Rejection;
 /// Refuses a task that would exceed the limits of its queue or the quota of its tenant. A task that returns to its
 /// queue after an attempt is never refused.
 pub(crate) fn check_limits(store: &TaskStore, queue: u32) -> Result<(), Rejection> {
-    check_multiple(store, queue, 1)
+    check_level(store, queue, Level::RefusesNewWork)
 }
 
-/// Like [`check_limits`], for a multiple of the limits.
-fn check_multiple(store: &TaskStore, queue: u32, factor: u64) -> Result<(), Rejection> {
-    if has_multiple(store, queue, factor) { Err(Rejection::QueueFull) } else { store.check_quota(queue, factor) }
+/// Like [`check_limits`], for a task that is refused from the level `refusing` on.
+fn check_level(store: &TaskStore, queue: u32, refusing: Level) -> Result<(), Rejection> {
+    if level_of(store, queue) >= refusing { Err(Rejection::QueueFull) } else { store.check_quota(queue, refusing) }
 }
 
 /// A successor replaces its task, which still counts. So it may exceed the limits.
-fn factor_of(create: &Create<'_>) -> u64 {
-    if create.is_successor() { GROWTH_FACTOR } else { 1 }
+fn refusing(create: &Create<'_>) -> Level {
+    if create.is_successor() { Level::RefusesGrowth } else { Level::RefusesNewWork }
 }
 
 /// Refuses a new task that would exceed those limits, or that of its fairness key.
 pub(crate) fn check_limits_for(store: &TaskStore, queue: u32, create: &Create<'_>) -> Result<(), Rejection> {
-    check_multiple(store, queue, factor_of(create))?;
+    check_level(store, queue, refusing(create))?;
     check_key_limit(store, queue, create)
 }
 
@@ -35,7 +35,8 @@ pub(crate) fn check_key_limit(store: &TaskStore, queue: u32, create: &Create<'_>
     let Some(name) = create.options.as_ref().and_then(|options| options.fairness_key.as_ref()) else { return Ok(()) };
     let most = store.queue_policy(queue).and_then(|own| own.limits.pending_per_key);
     let pending = || store.tasks().queue(queue).keyed.as_ref().map_or(0, |keyed| keyed.pending(name));
-    if most.is_some_and(|most| pending() / factor_of(create) >= most) { Err(Rejection::KeyFull) } else { Ok(()) }
+    let is_full = most.is_some_and(|most| Level::of_tasks(pending(), most) >= refusing(create));
+    if is_full { Err(Rejection::KeyFull) } else { Ok(()) }
 }
 
 /// Returns the limit that refuses a new task of a queue.
@@ -55,12 +56,12 @@ pub(crate) fn limit_of(rejection: Rejection) -> Option<RoomLimit> {
 
 /// Returns whether a queue has its maximum of ready and delayed tasks.
 pub(crate) fn is_full(store: &TaskStore, queue: u32) -> bool {
-    has_multiple(store, queue, 1)
+    level_of(store, queue) != Level::Enough
 }
 
-fn has_multiple(store: &TaskStore, queue: u32, factor: u64) -> bool {
+fn level_of(store: &TaskStore, queue: u32) -> Level {
     let most = store.queue_policy(queue).and_then(|own| own.limits.pending);
-    most.is_some_and(|most| store.tasks().queue(queue).pending() / factor >= most)
+    most.map_or(Level::Enough, |most| Level::of_tasks(store.tasks().queue(queue).pending(), most))
 }
 
 /// Refuses a payload that is too large for its queue.

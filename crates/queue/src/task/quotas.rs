@@ -5,7 +5,7 @@
 
 use crate::state::task::Slot;
 use crate::task::store::TaskStore;
-use crate::types::admission::{Storage, TASK_BYTES};
+use crate::types::admission::{Level, Storage, TASK_BYTES};
 use crate::types::outcome::Outcome;
 use crate::types::queue_policy::{Quota, QuotaView, Usage};
 use crate::types::rejection::Rejection;
@@ -36,14 +36,16 @@ impl TaskStore {
         self.tasks.quotas -= usize::from(before != Quota::default());
     }
 
-    /// Refuses a further task of a queue whose tenant has reached `factor` times its quota.
-    pub(crate) fn check_quota(&self, queue: u32, factor: u64) -> Result<(), Rejection> {
+    /// Refuses a further task of a queue whose tenant's quota has reached the level `refusing`.
+    pub(crate) fn check_quota(&self, queue: u32, refusing: Level) -> Result<(), Rejection> {
         if self.tasks.quotas == 0 {
             return Ok(());
         }
-        let quota = self.quota(&self.tasks.queue(queue).tenant);
-        let usage = Usage { tasks: quota.usage.tasks / factor, bytes: quota.usage.bytes / factor };
-        QuotaView { usage, ..quota }.check_task()
+        let mut quota = self.quota(&self.tasks.queue(queue).tenant);
+        let Usage { tasks, bytes } = quota.usage;
+        quota.effective.tasks.take_if(|most| Level::of_tasks(tasks, *most) < refusing);
+        quota.effective.bytes.take_if(|most| Level::of_bytes(bytes, *most) < refusing);
+        quota.check_task()
     }
 
     /// Refuses to replace the payload of a live task by a larger one if its tenant has reached its quota of bytes.

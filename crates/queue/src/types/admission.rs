@@ -14,8 +14,9 @@ pub const RESERVED_RESULT_BYTES: usize = 256;
 /// The size up to which a task reserves a result as large as its payload, in bytes.
 pub const RESERVED_RESULT_BYTES_MAX: usize = 16 << 10;
 
-/// Accepted work can take a tenant to this multiple of a quota, and a queue or a shard to this multiple of a limit.
-pub const GROWTH_FACTOR: u64 = 2;
+/// Accepted work can exceed a limit by the limit's own size, and a number of tasks at least by this many. A worker that
+/// waits for room for a group of successors runs none of them.
+pub const GROWTH_TASKS_MIN: u64 = 10_000;
 
 /// The size of the error that a retried task keeps while its shard [conserves](crate::Op::Conserve), in bytes.
 pub const RESERVED_ERROR_BYTES: usize = 46;
@@ -97,12 +98,21 @@ pub enum Level {
 }
 
 impl Level {
-    /// Returns the level of a limit.
-    pub fn at_limit(used: u64, most: u64) -> Level {
-        match used {
-            _ if used / GROWTH_FACTOR >= most => Level::RefusesGrowth,
-            _ if used >= most => Level::RefusesNewWork,
-            _ => Level::Enough,
+    /// Returns the level of a limit of tasks.
+    pub fn of_tasks(used: u64, most: u64) -> Level {
+        Level::at_limit(used, most, most.max(GROWTH_TASKS_MIN))
+    }
+
+    /// Returns the level of a limit of bytes.
+    pub fn of_bytes(used: u64, most: u64) -> Level {
+        Level::at_limit(used, most, most)
+    }
+
+    fn at_limit(used: u64, most: u64, growth: u64) -> Level {
+        match used.checked_sub(most) {
+            None => Level::Enough,
+            Some(beyond) if beyond < growth => Level::RefusesNewWork,
+            Some(_) => Level::RefusesGrowth,
         }
     }
 }
@@ -234,7 +244,7 @@ pub struct Storage {
 impl Storage {
     /// Returns [`Pressure::quota`].
     pub fn reached_quota(&self) -> Option<(Level, u64)> {
-        let quota = self.max.map(|most| (Level::at_limit(self.live + self.ended, most), most));
+        let quota = self.max.map(|most| (Level::of_bytes(self.live + self.ended, most), most));
         quota.filter(|(level, _)| *level != Level::Enough)
     }
 }

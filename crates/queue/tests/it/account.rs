@@ -2,6 +2,7 @@
 
 use base::machine::StateMachine;
 use queue::account::Kind;
+use queue::admission::GROWTH_TASKS_MIN;
 use queue::op::{Create, End, SetPolicy};
 use queue::options::TaskMetadata;
 use queue::queue_policy::{QueueLimits, QueuePolicy, Quota};
@@ -118,7 +119,7 @@ fn recent_results_predict_those_of_a_backlog() {
     assert!(usage.result_bytes == 0 && (380_000..=400_000).contains(&usage.expected_bytes), "{usage:?}");
 }
 
-/// Goal: each limit refuses a successor at twice its size.
+/// Goal: each limit refuses a successor at twice its size, and a small limit of tasks only after many more.
 #[test]
 fn successors_exceed_limits_within_a_bound() {
     let successor =
@@ -138,11 +139,12 @@ fn successors_exceed_limits_within_a_bound() {
     for (rejection, limit) in limits {
         let mut shard = adopted();
         limit(&mut shard);
-        for create in [mail(b"1"), successor.clone()] {
+        let growth = if matches!(rejection, Rejection::StorageQuota { .. }) { 3 } else { GROWTH_TASKS_MIN };
+        for (create, count) in [(mail(b"1"), 3), (successor.clone(), growth)] {
             let op = Op::Create(create);
-            let outcomes = [(); 4].map(|()| shard.machine.refuse(&encoded(&op)).unwrap_or_else(|| shard.apply(&op)));
-            assert!(matches!(outcomes[2], Outcome::Created(_)), "{rejection:?}: {outcomes:?}");
-            assert_eq!(outcomes[3], Outcome::Rejected(rejection));
+            let mut offer = || shard.machine.refuse(&encoded(&op)).unwrap_or_else(|| shard.apply(&op));
+            assert!((0..count).all(|_| matches!(offer(), Outcome::Created(_))), "{rejection:?}");
+            assert_eq!(offer(), Outcome::Rejected(rejection));
         }
         assert_eq!(claim(&mut shard, "w").unwrap().task.options, None);
     }

@@ -83,9 +83,9 @@ async fn the_largest_tenant_is_refused_first() {
     server.stop().await;
 }
 
-/// Goal: only a valid lease makes a successor, and successors stop at twice the limit. The limit raises an alarm.
+/// Goal: only a valid lease makes a successor. A lasting limit raises an alarm.
 #[tokio::test]
-async fn successors_pass_a_limit_up_to_its_double() {
+async fn successors_pass_the_limit_of_live_tasks() {
     let mut few = settings();
     few.limits.live_tasks_max = 2;
     let server = Running::start(few).await;
@@ -97,8 +97,8 @@ async fn successors_pass_a_limit_up_to_its_double() {
         client.header("Codeq-Successor-Of", &header).post("/tasks", task()).await.problem(507, "no_space");
     }
     as_successor(&client, &leased).header("Codeq-Tenant", "acme").post("/tasks", task()).await.problem(507, "no_space");
-    for status in [202, 202, 507] {
-        assert_eq!(as_successor(&client, &leased).post("/tasks", task()).await.status, status);
+    for _ in 0..2 {
+        as_successor(&client, &leased).post("/tasks", task()).await.expect(202);
     }
     client.until_alarm("limits.maxLiveTasks", true).await;
     for _ in 0..3 {
@@ -107,5 +107,25 @@ async fn successors_pass_a_limit_up_to_its_double() {
         client.post(&format!("/tasks/{}/result", text(&next, "id")), result).await.expect(200);
     }
     client.until_alarm("limits.maxLiveTasks", false).await;
+    server.stop().await;
+}
+
+/// Goal: at the limit of live tasks, a parent gets its answer while its children wait. Only its end makes room for them.
+#[tokio::test]
+async fn children_wait_for_the_limit_of_live_tasks() {
+    let mut one = settings();
+    one.limits.live_tasks_max = 1;
+    let server = Running::start(one).await;
+    let client = server.client();
+    let mut leased = start_workflow(&client).await;
+    let batch = format!("/v1/codeq/batches/{}", text(&leased, "batchId"));
+    for depth in 0..3 {
+        let children = json!({"leaseToken": leased["leaseToken"], "tasks": [{"command": "mail", "payload": depth}]});
+        client.post(&format!("/tasks/{}/children", text(&leased, "id")), children).await.expect(200);
+        let result = json!({"status": "COMPLETED", "result": {}});
+        client.post(&format!("/tasks/{}/result", text(&leased, "id")), result).await.expect(200);
+        leased = client.post("/tasks/claim", json!({"commands": ["mail"], "waitSeconds": 30})).await.expect(200);
+    }
+    assert_eq!(client.get(&batch).await.expect(200)["counts"]["active"], 1);
     server.stop().await;
 }

@@ -7,7 +7,8 @@ pub(super) fn remedy(kind: Kind) -> (&'static str, &'static str) {
     match kind {
         Kind::Tasks => (
             "running and waiting tasks",
-            "let workers finish them, or run `codeq queue purge QUEUE`, which deletes the waiting tasks of that queue",
+            "let workers finish them, or run `codeq queue purge QUEUE`, which deletes the waiting tasks of that queue. \
+             `codeq batch cancel ID` stops a batch that keeps growing",
         ),
         Kind::Results => (
             "finished tasks",

@@ -1,5 +1,5 @@
 //! Submits the changes of a batch. A request returns after its change has reached the queues of all tasks, so that a
-//! later request of the client finds it there.
+//! later request of the client finds it there. It does not wait for a shard that has reached its limit of live tasks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use api::v1::resources::Batch;
 use api::{ApiResult, Code, Problem};
 use base::{Index, Millis, Position, ShardId};
 use cluster::{Freshness, Unavailable};
+use queue::admission::Demand;
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, Addition, BatchId, BatchOp, BatchView, COMPARED_MAX, batch_text, home_of};
 use queue::version::{ALWAYS, V0_4, V0_5, Version};
@@ -25,6 +26,9 @@ use crate::{operations, queries};
 /// How often, and at which interval, the first request to a shard asks whether the versions of all members are known.
 const VERSION_TRIES_MAX: usize = 40;
 const VERSION_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Time after which a request that waits for its tasks asks whether their shard is full.
+const FULL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A batch that has received a request, and for the request of a task how it relates to the earlier ones.
 pub(super) struct Added {
@@ -254,11 +258,25 @@ impl Change<'_> {
         }
         let (_, marks) = self.shards.read(self.home(), queries::unconfirmed(), freshness).await?;
         for mark in marks.into_iter().filter(|mark| view.shards.contains(&mark.to)) {
-            if !wait_for_delivery(self.shards, self.home(), mark, freshness, self.patience()).await? {
-                return Err(stalled());
+            let receiver = mark.to;
+            let delivery = wait_for_delivery(self.shards, self.home(), mark, freshness, self.patience());
+            tokio::select! {
+                is_delivered = delivery => is_delivered?.then_some(()).ok_or_else(stalled)?,
+                () = self.until_full(receiver), if !is_cancellation => {}
             }
         }
         if is_cancellation { self.view(freshness, None).await } else { Ok(view) }
+    }
+
+    /// Returns when a shard starts no further task. The caller may be the task whose end makes room.
+    async fn until_full(&self, shard: ShardId) {
+        loop {
+            tokio::time::sleep(FULL_INTERVAL).await;
+            let question = queries::refusal(self.tenant.clone(), Demand::StartsTasks);
+            if matches!(self.shards.read(shard, question, Freshness::STALE).await, Ok((_, Some(_)))) {
+                return;
+            }
+        }
     }
 
     async fn view(&self, freshness: Freshness, wait: Option<Millis>) -> ApiResult<BatchView> {

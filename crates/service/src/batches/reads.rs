@@ -63,9 +63,10 @@ impl Batches {
         Ok(batch.map(|batch| Batch { children_refused, ..batch_to_api(&batch) }))
     }
 
-    /// Returns the limit that would refuse a child of the batch now.
+    /// Returns the limit that would refuse children of the batch now.
     async fn refusal_of_children(&self, caller: Caller<'_>, id: BatchId) -> Option<&'static str> {
-        let demand = Demand::Continues(0);
+        // The disk stops filling just before the size of the refused requests, so a small one would still pass.
+        let demand = Demand::Continues(256 << 10);
         if let Some(refusal) = self.shards.admission().refusal(caller.tenant(), demand) {
             return Some(if refusal.shortage == Shortage::Disk { "disk" } else { "memory" });
         }
