@@ -110,7 +110,7 @@ async fn successors_pass_the_limit_of_live_tasks() {
     server.stop().await;
 }
 
-/// Goal: at the limit of live tasks, a parent gets its answer while its children wait. Only its end makes room for them.
+/// Goal: at the limit of live tasks, a parent gets its answer while its children wait. Only its end makes room.
 #[tokio::test]
 async fn children_wait_for_the_limit_of_live_tasks() {
     let mut one = settings();
