@@ -19,17 +19,21 @@ impl Run {
     pub(super) fn flood(&mut self) -> Result<()> {
         let waiting = json!({ "command": "flood", "payload": "x".repeat(200_000), "dependsOn": ["first"] });
         let request = json!({ "tasks": [{ "command": "flood", "payload": 1, "name": "first" }, waiting] });
-        let mut refusal = None;
-        for _ in 0..BATCHES_MAX {
-            refusal =
-                Some(self.servers.send(FLOODER, "POST", "batches", &request)?).filter(|reply| reply.status == 507);
-            if refusal.is_some() {
-                break;
+        let (promise, mut detail, mut accepted) = ("a flood is refused with its remedy", String::new(), 0);
+        // The account follows a sudden flood within a moment.
+        let is_refused = self.soon(promise, |run| {
+            while accepted < BATCHES_MAX {
+                let reply = run.servers.send(FLOODER, "POST", "batches", &request)?;
+                if reply.status == 507 {
+                    detail = reply.body["detail"].to_string();
+                    break;
+                }
+                accepted += 1;
             }
-        }
-        let detail = refusal.map(|reply| reply.body["detail"].to_string()).unwrap_or_default();
-        if !detail.contains("codeq batch cancel") {
-            self.report("a flood is refused with its remedy", 0, &detail);
+            Ok(detail.contains("codeq batch cancel"))
+        })?;
+        if !is_refused {
+            self.report(promise, 0, &detail);
         }
         (0..ROUNDS).try_for_each(|_| self.round(5))?;
 
