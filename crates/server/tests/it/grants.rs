@@ -134,7 +134,7 @@ fn right_of(group: Group, route: &str) -> Option<(char, bool)> {
         Group::Open | Group::SignIn => return None,
         Group::Any if is_status => ('s', false),
         Group::Any if shows_payloads => ('p', true),
-        Group::Any if route == "GET /v1/codeq/batches" => ('l', true),
+        Group::Any if ["GET /v1/codeq/batches", "GET /v1/codeq/usage"].contains(&route) => ('l', true),
         Group::Any => ('r', true),
         Group::Producer if reads_values(route) => ('d', true),
         Group::Producer => ('c', true),
