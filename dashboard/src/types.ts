@@ -154,7 +154,7 @@ export interface components {
       /** @description Whether the batch was cancelled. */
       cancelled: boolean;
       /**
-       * @description Why its running tasks cannot add children now. Only the read of one batch has this field.
+       * @description Why its tasks cannot add children now. Only the read of one batch has this field.
        * @enum {string}
        */
       childrenRefused?: "memory" | "disk" | "storageQuota" | "maxLiveTasks";
@@ -3582,7 +3582,7 @@ export interface components {
       /** @description The memory of all rows. */
       memoryBytes: number;
       /**
-       * @description What a full server refuses it now: `newWork`, or with `growth` also what its leased tasks add.
+       * @description What a lack of memory or disk space refuses it now: `newWork`, or with `growth` also what its leased tasks add.
        * @enum {string}
        */
       refused?: "newWork" | "growth";
