@@ -10,7 +10,6 @@ import { detailsOf } from "../src/stacks.js";
 import type { TaskRecord } from "../src/task.js";
 import { TestCodeq } from "../src/testing.js";
 import { Attempt } from "../src/worker/attempt.js";
-import { Capacity } from "../src/worker/capacity.js";
 import { Logs } from "../src/worker/logs.js";
 import { Reports } from "../src/worker/reports.js";
 import { act } from "./handlers.js";
@@ -59,9 +58,7 @@ test("a refused failure is reported with its message and the reason, and then wi
   const settings = { token: undefined, timeoutMs: 60_000, retryMs: 0, hasBigints: false, onWarning: () => undefined };
   const calls = new Calls([new HttpEndpoint({ url: fake.url, tls: undefined, proxy: undefined })], settings);
   const outcome = { kind: "retry", error: "busy", details: { errorType: "PaperJam" } } as const;
-  const task = { id: "a" } as TaskRecord;
-  const attempt = { task, capacity: new Capacity(calls, task, 30_000) };
-  await new Reports(calls).tellRefusal(attempt, outcome, new CodeqError("no_space", "full", { status: 507 }));
+  await new Reports(calls).tellRefusal({ id: "a" } as TaskRecord, outcome, new CodeqError("no_space", "full", { status: 507 }));
   calls.close();
   assert.deepEqual(reports, [["busy; the server refused the report: full (no_space)", "PaperJam"], ["full (no_space)", undefined]]);
 });

@@ -34,12 +34,6 @@ export interface Settled {
   delayMs?: number;
 }
 
-/** The attempt that a report belongs to. */
-interface Reporter {
-  readonly task: TaskRecord;
-  readonly capacity: Capacity;
-}
-
 interface Report {
   task: string;
   outcome: Outcome;
@@ -50,7 +44,7 @@ interface Report {
   begun: number;
   /** The number of refusals for a lack of capacity. */
   refusals: number;
-  attempt: Reporter;
+  capacity: Capacity | undefined;
   resolve: (settled: Settled) => void;
   reject: (error: CodeqError) => void;
 }
@@ -66,28 +60,28 @@ export class Reports {
     this.#calls = calls;
   }
 
-  /** Reports an outcome and waits until the server accepts or refuses it. A lack of capacity counts only when the attempt must end. */
-  tell(attempt: Reporter, outcome: Outcome): Promise<Settled> {
-    const { id: task, leaseToken = "" } = attempt.task;
+  /** Reports an outcome and waits until the server accepts or refuses it. With `capacity`, it waits for room while the attempt lasts. */
+  tell({ id: task, leaseToken = "" }: TaskRecord, outcome: Outcome, capacity?: Capacity): Promise<Settled> {
     return new Promise((resolve, reject) => {
       const json = reportJson(task, leaseToken, outcome);
-      this.#enqueue({ task, outcome, json, tries: 0, refusals: 0, attempt, isMaybeDone: false, begun: performance.now(), resolve, reject });
+      this.#enqueue({ task, outcome, json, tries: 0, refusals: 0, capacity, isMaybeDone: false, begun: performance.now(), resolve, reject });
     });
   }
 
   /** Fails the attempt whose outcome the server has refused. A failure keeps its message, type and stack. */
-  async tellRefusal(attempt: Reporter, outcome: Outcome, { status = 0, message }: CodeqError): Promise<Settled> {
+  async tellRefusal(task: TaskRecord, outcome: Outcome, { status = 0, message }: CodeqError, capacity?: Capacity): Promise<Settled> {
     const kind = outcome.kind === "retry" || status >= 500 || status === 401 ? "retry" : "failed";
     if (outcome.kind !== "completed") {
       const own = outcome.error.length > REFUSED_LENGTH_MAX ? `${outcome.error.slice(0, REFUSED_LENGTH_MAX)}...` : outcome.error;
       try {
-        return await this.tell(attempt, { kind, error: `${own}; the server refused the report: ${message}`, details: outcome.details });
+        const error = `${own}; the server refused the report: ${message}`;
+        return await this.tell(task, { kind, error, details: outcome.details }, capacity);
       } catch (error) {
         // The message or the stack itself can be the reason.
         if (!isAboutContent(CodeqError.from(error))) throw error;
       }
     }
-    return this.tell(attempt, { kind, error: message });
+    return this.tell(task, { kind, error: message }, capacity);
   }
 
   #enqueue(report: Report): void {
@@ -160,7 +154,7 @@ export class Reports {
     if (report.refusals === 1) {
       process.emitWarning(`the report of task ${report.task} is repeated until the server has space: ${refusal.message}`, "CodeqWarning");
     }
-    if (await report.attempt.capacity.pause(refusal, report.refusals)) {
+    if (await report.capacity?.pause(refusal, report.refusals)) {
       report.begun = performance.now();
       this.#enqueue(report);
     } else {

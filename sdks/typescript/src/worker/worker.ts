@@ -248,11 +248,11 @@ export class Worker {
     const { job } = attempt;
     let settled: Settled;
     try {
-      settled = await this.#reports.tell(attempt, outcome);
+      settled = await this.#reports.tell(attempt.task, outcome, attempt.capacity);
     } catch (refusal) {
       if (!(refusal instanceof CodeqError) || refusal.status === undefined || isLeaseLost(refusal) || lacksCapacity(refusal)) throw refusal;
       const error = outcome.kind === "completed" ? refusal : withCause(refusal, value);
-      this.#failed(job, error, await this.#reports.tellRefusal(attempt, outcome, refusal));
+      this.#failed(job, error, await this.#reports.tellRefusal(attempt.task, outcome, refusal, attempt.capacity));
       return;
     }
     if (outcome.kind !== "completed") {
