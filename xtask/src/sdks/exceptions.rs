@@ -62,6 +62,9 @@ const EXCEPTIONS: &[Exception] = &[
     of("0.5.0", "It expects a refusal that has broken programs of 0.4.0. The SDK warns, unless it is `strict`.", &[
         ("sdks/python/tests/test_versions.py", Skip(&["test_a_record_is_not_replaced_by_its_defaults"])),
     ]),
+    of("0.5.0", "It quotes a warning. A result now waits for space as long as its lease lasts.", &[
+        ("sdks/typescript/test/no-space.test.ts", Replace("for up to 120 s", "until the server has space")),
+    ]),
     of("0.4.0", "They expect refusals that have broken programs of 0.3.0. Python refuses only if it is `strict`.", &[
         ("sdks/python/tests/test_values.py", Replace(
             "Codeq()\n    with app.testing() as server, pytest.raises(error,",
