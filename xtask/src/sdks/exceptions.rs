@@ -35,6 +35,12 @@ const fn of(release: &'static str, reason: &'static str, changes: &'static [(&'s
     Exception { release: Some(release), with_released_sdk: false, reason, changes }
 }
 
+const fn quoted_warning(release: &'static str) -> Exception {
+    const CHANGE: Change = Replace("for up to 120 s", "until the server has space");
+    let reason = "It quotes a warning. A result now waits for space as long as its lease lasts.";
+    of(release, reason, &[("sdks/typescript/test/no-space.test.ts", CHANGE)])
+}
+
 #[rustfmt::skip]
 const EXCEPTIONS: &[Exception] = &[
     Exception {
@@ -62,9 +68,8 @@ const EXCEPTIONS: &[Exception] = &[
     of("0.5.0", "It expects a refusal that has broken programs of 0.4.0. The SDK warns, unless it is `strict`.", &[
         ("sdks/python/tests/test_versions.py", Skip(&["test_a_record_is_not_replaced_by_its_defaults"])),
     ]),
-    of("0.5.0", "It quotes a warning. A result now waits for space as long as its lease lasts.", &[
-        ("sdks/typescript/test/no-space.test.ts", Replace("for up to 120 s", "until the server has space")),
-    ]),
+    quoted_warning("0.5.0"),
+    quoted_warning("0.4.0"),
     of("0.4.0", "They expect refusals that have broken programs of 0.3.0. Python refuses only if it is `strict`.", &[
         ("sdks/python/tests/test_values.py", Replace(
             "Codeq()\n    with app.testing() as server, pytest.raises(error,",
