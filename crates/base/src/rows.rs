@@ -108,7 +108,12 @@ pub enum IndexTerm<'a> {
     /// The digits with which an excerpt begins, as a number up to `i64::MAX`, or null without a digit. It is written as
     /// `COLUMN: number after MARKER`, and stands in both [`Index::order`] and [`Index::present`].
     Number(Excerpt<'a>),
+    /// An excerpt up to its first double quote, so most of a JSON string. It is written as `COLUMN: text after MARKER`.
+    Text(Excerpt<'a>),
 }
+
+/// Maximum number of characters of an [`IndexTerm::Text`].
+const TEXT_MAX: usize = 64;
 
 /// The number of digits of `u64::MAX`.
 const DIGITS_MAX: usize = 20;
@@ -116,6 +121,9 @@ const DIGITS_MAX: usize = 20;
 impl<'a> IndexTerm<'a> {
     /// Parses a term in the definition of an index.
     pub fn parse(term: &'a str) -> IndexTerm<'a> {
+        if let Some((column, marker)) = term.split_once(": text after ") {
+            return IndexTerm::Text(Excerpt { column, marker, length: TEXT_MAX });
+        }
         match (Excerpt::parse(term), term.split_once(": number after ")) {
             (Some(excerpt), _) => IndexTerm::Excerpt(excerpt),
             (None, Some((column, marker))) => IndexTerm::Number(Excerpt { column, marker, length: DIGITS_MAX }),
@@ -133,7 +141,7 @@ impl<'a> IndexTerm<'a> {
     pub fn column(self) -> &'a str {
         match self {
             IndexTerm::Column(column) => column,
-            IndexTerm::Excerpt(excerpt) | IndexTerm::Number(excerpt) => excerpt.column,
+            IndexTerm::Excerpt(excerpt) | IndexTerm::Number(excerpt) | IndexTerm::Text(excerpt) => excerpt.column,
         }
     }
 
@@ -142,6 +150,10 @@ impl<'a> IndexTerm<'a> {
         match self {
             IndexTerm::Column(_) => value,
             IndexTerm::Excerpt(excerpt) => excerpt.of(value),
+            IndexTerm::Text(excerpt) => match excerpt.of(value) {
+                Value::Text(text) => Value::Text(text.split_once('"').map_or(text, |(before, _)| before)),
+                other => other,
+            },
             IndexTerm::Number(excerpt) => {
                 let Value::Text(text) = excerpt.of(value) else { return Value::Null };
                 let digits = &text[..text.bytes().take_while(u8::is_ascii_digit).count()];

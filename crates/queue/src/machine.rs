@@ -176,6 +176,8 @@ impl QueueMachine {
             Op::Progress { lease, length, percent, text } => {
                 lease::report_progress(store, lease, *length, *percent, text)
             }
+            Op::Start(lease) => lease::start(store, lease),
+            Op::Defer(lease) => lease::defer(store, lease),
             Op::Save { lease, values } => lease::save(store, lease, values),
             Op::Log { lease, offset, text } => lease::log(store, lease, *offset, text),
             Op::EndAttempt { lease, end } => lease::end_attempt(store, lease, end, observers),

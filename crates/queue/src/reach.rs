@@ -72,6 +72,8 @@ impl References<'_> {
             // The lease may have ended, and the refusal depends on the state of the task.
             Op::Extend { lease, .. }
             | Op::Progress { lease, .. }
+            | Op::Start(lease)
+            | Op::Defer(lease)
             | Op::Save { lease, .. }
             | Op::Log { lease, .. }
             | Op::EndAttempt { lease, .. } => reach.tasks.push(live(lease.task)),

@@ -681,6 +681,7 @@ impl World {
                     worker,
                     instance,
                     records_instances: count % 2 == 0,
+                    free_slots: lease.filter(|lease| lease.0 % 3 > 0).map(|lease| (lease.0 / 3 % 3) as u16),
                     commands: names,
                     order,
                     count,
@@ -693,6 +694,8 @@ impl World {
                 let length = by.map(|by| Millis(u64::from(by)));
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match *progress {
                     None => Op::Extend { lease, length },
+                    Some(value) if value % 7 == 0 => Op::Start(lease),
+                    Some(value) if value % 7 == 1 => Op::Defer(lease),
                     Some(value) if value % 3 == 0 => {
                         Op::Log { lease, offset: (value % 2 == 0).then_some(u64::from(value / 8)), text: "a line\n" }
                     }
@@ -713,6 +716,12 @@ impl World {
                 let delay = delay.map(|delay| Millis(if delay % 5 == 0 { 0 } else { u64::from(delay) }));
                 let reason = if *why { "why" } else { "" };
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match delay {
+                    Some(delay) if delay.0.is_multiple_of(3) => lease.end(End::Resubmit {
+                        delay,
+                        failure: queue::failure::Failure::plain(reason),
+                        payload: PAYLOADS[delay.0 as usize % 2].as_bytes(),
+                        priority: Some((delay.0 % 13) as u8).filter(|priority| *priority < 11),
+                    }),
                     Some(delay) if delay.0.is_multiple_of(2) => lease.end(End::retry(delay, reason)),
                     _ => lease.end(End::nack(delay, reason)),
                 })
@@ -1090,6 +1099,7 @@ impl World {
             worker: WORKERS[0],
             instance: "",
             records_instances: false,
+            free_slots: None,
             commands: vec![&*task.command],
             order: ClaimOrder::Request,
             count: 3,

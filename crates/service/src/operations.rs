@@ -154,6 +154,11 @@ pub fn progress<'a, T: From<Extension>>(
     Proposal::new(Op::Progress { lease, length, percent, text }, extension)
 }
 
+/// Records whether the function of a leased task has started.
+pub fn start(lease: LeaseRef<'_>, has_started: bool) -> Proposal<'_, ()> {
+    Proposal::new(if has_started { Op::Start(lease) } else { Op::Defer(lease) }, done)
+}
+
 /// Saves values for later attempts.
 pub fn save<'a>(lease: LeaseRef<'a>, values: Vec<(&'a str, &'a str)>) -> Proposal<'a, ()> {
     Proposal::new(Op::Save { lease, values }, done)

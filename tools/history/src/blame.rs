@@ -36,6 +36,8 @@ pub(crate) fn outcome(
         (
             Op::Extend { lease, .. }
             | Op::Progress { lease, .. }
+            | Op::Start(lease)
+            | Op::Defer(lease)
             | Op::Save { lease, .. }
             | Op::Log { lease, .. }
             | Op::EndAttempt { lease, .. },
@@ -88,6 +90,8 @@ pub(crate) fn task_of(op: &Op<'_>) -> Option<TaskKey> {
     match op {
         Op::Extend { lease, .. }
         | Op::Progress { lease, .. }
+        | Op::Start(lease)
+        | Op::Defer(lease)
         | Op::Save { lease, .. }
         | Op::Log { lease, .. }
         | Op::EndAttempt { lease, .. } => Some(lease.task),
@@ -176,11 +180,10 @@ fn held(
                 _ => "S8",
             },
             Some(_) => match (op, lease.credential) {
-                (Op::EndAttempt { end: End::Retry { .. } | End::Release { .. }, .. }, Credential::Token(token))
-                    if closed(lease.task) == Some((token.attempt, token.index)) =>
-                {
-                    "S8"
-                }
+                (
+                    Op::EndAttempt { end: End::Retry { .. } | End::Resubmit { .. } | End::Release { .. }, .. },
+                    Credential::Token(token),
+                ) if closed(lease.task) == Some((token.attempt, token.index)) => "S8",
                 _ => "S4",
             },
         },

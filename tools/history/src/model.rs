@@ -22,6 +22,7 @@ mod held;
 mod keys;
 mod operations;
 mod options;
+mod prefetch;
 mod queues;
 mod quotas;
 mod rules;
@@ -89,6 +90,10 @@ impl<'a> Model<'a> {
         for key in turns.unwrap_or_else(|| self.first_due(self.due_per_entry - self.ended_pauses - opened - over)) {
             if matches!(self.tasks[&key].stage, Stage::Leased { .. }) {
                 self.numbers(key).totals.expired += 1;
+                if self.return_prefetched(key) {
+                    expired.push(Expired { task: self.task(key), delay: Some(0) });
+                    continue;
+                }
                 let delay = match self.attempt_failed(key, None, "LEASE_EXPIRED") {
                     AfterFailure::Retried(delay) => Some(delay),
                     AfterFailure::Dead | AfterFailure::Cancelled => None,
@@ -133,11 +138,16 @@ impl<'a> Model<'a> {
             Op::Claim(claim) => Ok(Outcome::Claimed(self.claim(claim))),
             Op::Extend { lease, length } => self.extend(lease, *length, None),
             Op::Progress { lease, length, percent, .. } => self.extend(lease, *length, Some(*percent)),
+            Op::Start(lease) | Op::Defer(lease) => self.start(lease, matches!(op, Op::Start(_))),
             Op::Save { lease, values } => self.save(lease, values),
             Op::Log { lease, offset, text } => self.log(lease, *offset, text.len() as u64),
             Op::EndAttempt { lease, end } => match *end {
                 End::Release { delay } => self.release(lease, delay.0),
                 End::Retry { delay, failure } => self.nack(lease, delay, failure.message),
+                End::Resubmit { delay, failure, payload, priority } => {
+                    self.gain_attempt(lease, payload, priority)?;
+                    self.nack(lease, RetryDelay::Exact(delay), failure.message)
+                }
                 End::Complete { result, remark, .. } => self.finish(lease, State::Completed, Some(result), remark),
                 End::Fail { result, failure, .. } => self.finish(lease, State::Failed, result, failure.message),
             },
@@ -602,11 +612,7 @@ impl<'a> Model<'a> {
                 }
             }
         }
-        let tiers = self.rules(queue).map(|rules| rules.priority_tiers.clone());
-        let asked = create.priority.min(9);
-        let tiers: Vec<u8> = tiers.unwrap_or_default().into_iter().map(|tier| tier.min(9)).collect();
-        let below = tiers.iter().copied().filter(|tier| *tier <= asked).max();
-        let priority = below.or(tiers.iter().copied().min()).unwrap_or(asked);
+        let priority = self.tier(queue, create.priority);
         let most = self.rules(queue).and_then(|rules| rules.max_attempts).unwrap_or(1_000_000);
         let max_attempts = create.max_attempts.unwrap_or(self.policy_of(queue).max_attempts).min(most);
         let key = self.index * 65_536 + self.created;
@@ -682,14 +688,17 @@ impl<'a> Model<'a> {
                 self.end_cancelled(key, "EXPIRED");
                 continue;
             }
+            let is_prefetched = claim.free_slots.is_some_and(|slots| grants.len() >= usize::from(slots));
+            if is_prefetched && self.needs_free_slot(key) {
+                break;
+            }
             if in_turn(claim) {
                 let round = self.rounds[&(queue, priority)];
                 let served = self.served.entry((queue.0, priority)).or_default();
                 *served = round.max(*served);
                 self.rounds.insert((queue, priority), round + 1);
             }
-            let max_run = self.rules(queue).and_then(|rules| rules.max_run).unwrap_or(Millis(u64::MAX));
-            let most = max_run.min(self.tasks[&key].options.attempt_timeout.unwrap_or(max_run)).0;
+            let most = self.time_limit(key);
             let length = self.length(queue, claim.lease).min(most);
             let deadline = self.lease.saturating_add(length);
             let latest = self.lease.saturating_add(most);
@@ -700,7 +709,8 @@ impl<'a> Model<'a> {
             let attempt = item.attempts;
             let worker = claim.worker;
             let instance = claim.instance;
-            item.stage = Stage::Leased { worker, instance, attempt, index, suffix: None, deadline, latest };
+            item.stage =
+                Stage::Leased { worker, instance, attempt, index, suffix: None, deadline, latest, is_prefetched };
             self.due_by_lease.insert((deadline, key));
             let numbers = self.numbers(key);
             numbers.leased += 1;
@@ -709,7 +719,10 @@ impl<'a> Model<'a> {
             self.count_start_of_key(key);
             self.balance(key);
             self.notice(key);
-            let task = self.view(TaskKey(key)).expect("it is leased");
+            let mut task = self.view(TaskKey(key)).expect("it is leased");
+            if claim.free_slots.is_some() && most < u64::MAX {
+                Arc::make_mut(task.options.get_or_insert_default()).attempt_timeout = Some(Millis(most));
+            }
             let token = LeaseToken { attempt, index: Index(index), suffix: [0; 16] };
             grants.push(Grant { task, token, length: Millis(length) });
         }
@@ -772,7 +785,7 @@ impl<'a> Model<'a> {
     fn save(&mut self, lease: &LeaseRef<'a>, values: &[(&str, &str)]) -> Result<Outcome, Rejection> {
         let key = self.held(lease)?;
         self.item(key).options.saved.extend(values.iter().map(|&(name, value)| (name.into(), value.into())));
-        Ok(Outcome::Done)
+        if self.is_prefetched(key) { self.start(lease, true) } else { Ok(Outcome::Done) }
     }
 
     fn log(&mut self, lease: &LeaseRef<'a>, offset: Option<u64>, bytes: u64) -> Result<Outcome, Rejection> {
@@ -798,10 +811,11 @@ impl<'a> Model<'a> {
         let queue = (self.tasks[&key].tenant, self.tasks[&key].command);
         let now = self.lease;
         let asked = self.length(queue, length);
+        let from_now = self.is_prefetched(key).then(|| now.saturating_add(self.time_limit(key)));
         let item = self.item(key);
         let Stage::Leased { deadline, latest, .. } = &mut item.stage else { panic!("it is held") };
         let before = *deadline;
-        *deadline = before.max(now.saturating_add(asked).min(*latest));
+        *deadline = before.max(now.saturating_add(asked).min(from_now.unwrap_or(*latest)));
         let after = *deadline;
         let cancel_requested = item.cancel.is_some();
         self.due_by_lease.remove(&(before, key));
@@ -837,6 +851,28 @@ impl<'a> Model<'a> {
         })
     }
 
+    /// Prepares a resubmission.
+    fn gain_attempt(&mut self, lease: &LeaseRef<'a>, payload: &[u8], priority: Option<u8>) -> Result<(), Rejection> {
+        let key = self.held(lease)?;
+        let queue = (self.tasks[&key].tenant, self.tasks[&key].command);
+        let priority = priority.map(|asked| self.tier(queue, asked));
+        let item = self.item(key);
+        item.payload = Payload::Resident(payload.into());
+        item.priority = priority.unwrap_or(item.priority);
+        item.max_attempts += 1;
+        item.options.gained_attempts += 1;
+        item.options.saved.clear();
+        Ok(())
+    }
+
+    /// Returns the priority that a task of a queue gets for the one that it has `asked` for.
+    fn tier(&self, queue: Queue<'a>, asked: u8) -> u8 {
+        let tiers = self.rules(queue).map(|rules| rules.priority_tiers.clone());
+        let tiers: Vec<u8> = tiers.unwrap_or_default().into_iter().map(|tier| tier.min(9)).collect();
+        let below = tiers.iter().copied().filter(|tier| *tier <= asked.min(9)).max();
+        below.or(tiers.iter().copied().min()).unwrap_or(asked.min(9))
+    }
+
     fn attempt_failed(&mut self, key: u64, delay: Option<u64>, error: &'a str) -> AfterFailure {
         let item = &self.tasks[&key];
         let (attempts, max_attempts) = (item.attempts, item.max_attempts);
@@ -861,11 +897,12 @@ impl<'a> Model<'a> {
     /// entry.
     fn backoff(&self, key: u64, attempts: u32) -> u64 {
         let Backoff { policy, base: Millis(base), max: Millis(max) } = self.backoff_of(key);
-        let doubled = (1..attempts).try_fold(base, |delay, _| delay.checked_mul(2)).unwrap_or(max).min(max);
+        let counted = attempts.saturating_sub(self.tasks[&key].options.gained_attempts).max(1);
+        let doubled = (1..counted).try_fold(base, |delay, _| delay.checked_mul(2)).unwrap_or(max).min(max);
         let drawn = mix_all(&[self.incarnation, key, u64::from(attempts), self.index]);
         match policy {
             BackoffPolicy::Fixed => base.min(max),
-            BackoffPolicy::Linear => base.saturating_mul(u64::from(attempts)).min(max),
+            BackoffPolicy::Linear => base.saturating_mul(u64::from(counted)).min(max),
             BackoffPolicy::Exponential => doubled,
             BackoffPolicy::ExpEqualJitter => doubled / 2 + scale(drawn, doubled / 2 + 1),
             BackoffPolicy::ExpFullJitter => scale(drawn, doubled + 1),
@@ -928,6 +965,7 @@ impl<'a> Model<'a> {
         item.take_record(&record);
         if !redrive.keep_attempts {
             item.attempts = 0;
+            item.max_attempts = item.max_attempts.saturating_sub(std::mem::take(&mut item.options.gained_attempts));
         }
         // If the task keeps its attempts and has used all of them, its maximum increases by one.
         item.max_attempts = item.max_attempts.max(item.attempts.saturating_add(1));

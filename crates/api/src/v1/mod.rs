@@ -8,6 +8,7 @@
 //!   as in `Batch<String>`, and so also accepts the names of later versions.
 //! - A type that borrows is read from a `serde_json::Value`. Members with `skip_deserializing` keep their defaults.
 
+mod attempts;
 mod batch_requests;
 pub mod channels;
 pub mod cluster;
@@ -24,6 +25,7 @@ mod topic;
 pub mod usage;
 pub mod values;
 
+pub use attempts::{ResubmitBody, StartBody};
 pub use batch_requests::{
     AddTasksBody, BatchBody, BatchTask, CallbacksBody, ChildBody, ChildrenBody, DependencyBody, DependsOn, IfFailed,
     PartBody, PartChoice, PartChoiceBody,

@@ -159,6 +159,11 @@ json_object! {
         /// Name of the process, if several have the same token. `maxConsumers` counts it.
         #[schemars(pattern(INSTANCE_PATTERN))]
         instance: Text<'a> = "instance",
+        /// Number of tasks that the worker starts at once. The others are prefetched, until it reports their start. A
+        /// task is not prefetched if a limit counts its lease. With this field, `attemptTimeoutSeconds` of each task
+        /// includes the time limit of its queue.
+        #[schemars(range(min = 0))]
+        free_slots: Int = "freeSlots",
         /// Maximum number of tasks. Only in a batch claim.
         #[schemars(skip)]
         count: Int = "count",

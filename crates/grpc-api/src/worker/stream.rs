@@ -475,6 +475,7 @@ impl Stream {
             commands: ready.commands.iter().copied(),
             order: ready.order,
             count: u16::try_from(ready.count.max(1)).unwrap_or(u16::MAX).min(most),
+            free_slots: None,
             lease: Some(ready.lease_ms.map_or(whole(ready.lease_seconds), Seconds::from_ms)),
         };
         let warnings = Warnings::default();

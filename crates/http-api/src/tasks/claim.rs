@@ -88,7 +88,14 @@ async fn claim(
         }
     };
     let order = body.order.as_deref().unwrap_or_default();
-    let request = ClaimRequest { commands: commands.iter().map(|name| &**name), order, count, lease: body.lease };
+    let free_slots = match body.free_slots {
+        Some(Int(..0)) => {
+            return Err(Box::new(Problem::new(Code::InvalidField, "freeSlots must be at least 0").field("freeSlots")));
+        }
+        slots => slots.map(|Int(slots)| slots.min(count.into()) as u16),
+    };
+    let request =
+        ClaimRequest { commands: commands.iter().map(|name| &**name), order, count, free_slots, lease: body.lease };
     let claim = claiming.check(call.caller(), request).map_err(|problem| match problem.code {
         Code::InvalidCommand if body.command.is_some() => Box::new(problem.field("command")),
         _ => problem,

@@ -1,9 +1,9 @@
-//! `POST /tasks/{id}/heartbeat`, `/save`, `/abandon` and `/nack`, and `POST /tasks/batch/heartbeat`.
+//! `POST /tasks/{id}/heartbeat`, `/start`, `/save`, `/abandon`, `/nack` and `/resubmit`, and `POST /tasks/batch/heartbeat`.
 
 use api::ApiResult;
 use api::v1::limits::BATCH_ITEMS_MAX;
 use api::v1::report::{Abandoned, Extended, ExtendedLeases, Item, Nacked, ReturnStatus, Saved, TaskItem};
-use api::v1::{HeartbeatBatchBody, HeartbeatBody, NackBody, ReleaseBody, SaveBody};
+use api::v1::{HeartbeatBatchBody, HeartbeatBody, NackBody, ReleaseBody, ResubmitBody, SaveBody, StartBody};
 use auth::Action;
 use base::Millis;
 use hyper::Method;
@@ -34,6 +34,12 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("extendLease", "Extend a lease")
         .may_take::<HeartbeatBody<'_>>()
         .returns::<Extended>(200),
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/start", Action::Extend, |ctx, call, id| {
+            Box::pin(start(&ctx.service.reporting, call, id))
+        })
+        .named("startTask", "Report whether a claimed task has started")
+        .may_take::<StartBody<'_>>()
+        .returns::<Saved>(200),
         Route::new(Method::POST, "/v1/codeq/tasks/{id}/save", Action::Extend, |ctx, call, id| {
             Box::pin(save(&ctx.service.reporting, call, id))
         })
@@ -53,6 +59,13 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("nackTask", "Fail an attempt")
         .large_body()
         .may_take::<NackBody<'_>>()
+        .returns::<Nacked>(200),
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/resubmit", Action::Create, |ctx, call, id| {
+            Box::pin(resubmit(&ctx.service.reporting, call, id))
+        })
+        .named("resubmitTask", "Fail an attempt, and add another one with a new payload")
+        .large_body()
+        .takes::<ResubmitBody<'_>>()
         .returns::<Nacked>(200),
     ]
 }
@@ -103,6 +116,15 @@ async fn extend_several(reporting: &Reporting, redirects: &Redirects, call: &Cal
     Ok(Reply::of(200, &ExtendedLeases { results: results.collect() }).at_all(positions))
 }
 
+async fn start(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> {
+    let body: StartBody<'_> = call.json()?;
+    no_unknown_field(body.unknown.as_deref())?;
+    let lease = lease_of(reporting, call, id, body.lease_token.as_deref())?;
+    let report = reporting.check().start(call.caller(), lease, body.started.unwrap_or(true));
+    let (position, ()) = reporting.submit(&call.principal, report).await?;
+    Ok(Reply::of(200, &Saved { ok: true }).at(position))
+}
+
 async fn save(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> {
     let body: SaveBody<'_> = call.required_json()?;
     no_unknown_field(body.unknown.as_deref())?;
@@ -132,6 +154,13 @@ async fn nack(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> 
     let nack = Nack { delay: body.delay, reason: body.reason.as_deref().unwrap_or_default(), details };
     let report = reporting.check().nack(call.caller(), lease, nack);
     let (position, end) = reporting.submit(&call.principal, report).await?;
+    Ok(Reply::of(200, &nacked(end)).at(position))
+}
+
+async fn resubmit(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> {
+    let body: ResubmitBody<'_> = call.required_json()?;
+    no_unknown_field(body.unknown.as_deref())?;
+    let (position, end) = reporting.resubmit(call.caller(), id, &body).await?;
     Ok(Reply::of(200, &nacked(end)).at(position))
 }
 

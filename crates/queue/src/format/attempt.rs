@@ -1,6 +1,6 @@
 //! The bytes of a lease and of the end of its attempt.
 //!
-//! The log has eight kinds for an [`End`], and the encoder writes the oldest that fits. Six are plain. The other two
+//! The log has nine kinds for an [`End`], and the encoder writes the oldest that fits. Seven are plain. The other two
 //! contain another kind: artifacts wrap a plain result, and details wrap a failure with or without artifacts.
 
 use base::Millis;
@@ -9,7 +9,7 @@ use base::codec::{Malformed, Reader, Write};
 use crate::format::artifacts::{put_uploads, uploads};
 use crate::format::fields::{flag, millis, put_millis, put_token, token};
 use crate::types::backoff::RetryDelay;
-use crate::types::failure::ErrorDetails;
+use crate::types::failure::{ErrorDetails, Failure};
 use crate::types::id::TaskKey;
 use crate::types::op::{Credential, End, LeaseRef};
 
@@ -23,10 +23,11 @@ const SNOOZE: u8 = 33;
 /// A nack with a delay that the backoff does not limit.
 const RETRY: u8 = 35;
 pub(super) const WITH_DETAILS: u8 = 36;
+const RESUBMIT: u8 = 83;
 
 /// Returns whether operations of this kind end an attempt.
 pub(crate) fn ends_attempt(kind: u8) -> bool {
-    matches!(kind, RELEASE | NACK | COMPLETE | FAIL | WITH_ARTIFACTS | SNOOZE | RETRY | WITH_DETAILS)
+    matches!(kind, RELEASE | NACK | COMPLETE | FAIL | WITH_ARTIFACTS | SNOOZE | RETRY | WITH_DETAILS | RESUBMIT)
 }
 
 /// Appends the operation, with its kind.
@@ -74,6 +75,13 @@ fn put_plain(lease: &LeaseRef<'_>, end: &End<'_>, bytes: &mut Vec<u8>) {
             }
             bytes.put_bytes(failure.message.as_bytes());
         }
+        End::Resubmit { delay, failure, payload, priority } => {
+            begin(RESUBMIT);
+            bytes.put_varint(delay.0);
+            bytes.put_bytes(failure.message.as_bytes());
+            bytes.put_bytes(payload);
+            bytes.put_option(priority.map(u64::from));
+        }
         End::Complete { result, remark, .. } => {
             begin(COMPLETE);
             bytes.put_bytes(result);
@@ -97,7 +105,9 @@ pub(super) fn read_end<'a>(kind: u8, r: &mut Reader<'a>) -> Decoded<'a> {
     }
     let details = ErrorDetails::read(r)?;
     let (lease, mut end) = read_wrapped(r, read_without_details)?;
-    let (End::Retry { failure, .. } | End::Fail { failure, .. }) = &mut end else { return Err(Malformed) };
+    let (End::Retry { failure, .. } | End::Resubmit { failure, .. } | End::Fail { failure, .. }) = &mut end else {
+        return Err(Malformed);
+    };
     failure.details = Some(details);
     Ok((lease, end))
 }
@@ -127,6 +137,12 @@ fn read_plain<'a>(kind: u8, r: &mut Reader<'a>) -> Decoded<'a> {
         SNOOZE => End::Release { delay: Millis(r.varint()?) },
         NACK => End::nack(millis(r)?, r.text()?),
         RETRY => End::retry(Millis(r.varint()?), r.text()?),
+        RESUBMIT => End::Resubmit {
+            delay: Millis(r.varint()?),
+            failure: Failure::plain(r.text()?),
+            payload: r.bytes()?,
+            priority: r.option()?.map(u8::try_from).transpose().map_err(|_| Malformed)?,
+        },
         COMPLETE => End::complete(r.bytes()?, r.text()?),
         FAIL => {
             let (has_result, result) = (flag(r)?, r.bytes()?);

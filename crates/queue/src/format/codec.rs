@@ -7,6 +7,7 @@ use base::{Index, Millis, ScheduleTime};
 use crate::format::attempt::{WITH_ARTIFACTS, WITH_DETAILS, ends_attempt, lease, put_end, put_lease, read_end};
 use crate::format::batches::{has_marker, list};
 use crate::format::bulk::{put_start, put_step, start, step, step_with_notes};
+use crate::format::claim::{CLAIMS, claim_tenant, put_claim, read_claim};
 use crate::format::create::{CREATE, CREATE_WITH_OPTIONS, encode_creation, put_ready_at, read_creation, ready_at};
 use crate::format::fields::{flag, millis, put_millis};
 use crate::format::policy::{put_queue_policy, queue_policy};
@@ -14,7 +15,7 @@ use crate::types::batches::BatchOp;
 use crate::types::bulk::{BulkStart, BulkState, BulkStep};
 use crate::types::callbacks::CallbackOp;
 use crate::types::id::TaskKey;
-use crate::types::op::{Amend, Claim, ClaimOrder, Delete, Discard, Edit, Op, Redrive, SetPolicy};
+use crate::types::op::{Amend, Claim, Delete, Discard, Edit, Op, Redrive, SetPolicy};
 use crate::types::outbox::OutboxOp;
 use crate::types::owners::{Declare, SetOwned};
 use crate::types::policy::Policy;
@@ -24,8 +25,7 @@ use crate::types::spread::Mirror;
 use crate::types::subscriptions::SubscriptionOp;
 use crate::types::values::{DeleteValues, PutValue};
 
-// The kinds 1 and 19 are creations. The kinds 4 to 7, 32, 33, 35 and 36 end an attempt.
-const CLAIM: u8 = 2;
+// The kinds 1 and 19 are creations, and 2, 20, 27 and 84 claims. The kinds 4 to 7, 32, 33, 35, 36 and 83 end an attempt.
 const EXTEND: u8 = 3;
 const CANCEL: u8 = 8;
 const REDRIVE: u8 = 9;
@@ -38,8 +38,6 @@ const BULK_START: u8 = 15;
 const BULK_STEP: u8 = 16;
 const BULK_SET_STATE: u8 = 17;
 const AMEND: u8 = 18;
-/// A claim with an instance, with a size limit, or of more tasks than [`CLAIM`] can ask for.
-const CLAIM_WITH_OPTIONS: u8 = 20;
 const DISCARD: u8 = 21;
 const SET_POLICY: u8 = 22;
 const LIMIT_TENANT: u8 = 23;
@@ -47,8 +45,6 @@ const SET_QUOTA: u8 = 24;
 const DELETE_QUEUE: u8 = 25;
 /// Limits with a rate whose period is not a minute.
 const LIMIT_TENANT_WITH_PERIOD: u8 = 26;
-/// The same as [`CLAIM_WITH_OPTIONS`], with [`Claim::records_instances`].
-const CLAIM_RECORDING_INSTANCES: u8 = 27;
 const CALLBACK: u8 = 30;
 const SUBSCRIPTION: u8 = 31;
 const PROGRESS: u8 = 34;
@@ -77,26 +73,17 @@ const PUBLISH: u8 = 72;
 const ADOPT_RULES: u8 = 80;
 const COUNT_OUTAGE: u8 = 81;
 const DOUBT_TIME: u8 = 82;
+const START: u8 = 85;
+const DEFER: u8 = 86;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
     match op {
         Op::Create(create) => encode_creation(create, bytes),
-        Op::Claim(claim) => {
-            let has_options =
-                !claim.instance.is_empty() || claim.bytes_max.is_some() || claim.count > u16::from(u8::MAX);
-            let kind = match (claim.records_instances, has_options) {
-                (true, _) => CLAIM_RECORDING_INSTANCES,
-                (false, true) => CLAIM_WITH_OPTIONS,
-                (false, false) => CLAIM,
-            };
-            bytes.put_u8(kind);
-            if kind != CLAIM {
-                bytes.put_bytes(claim.instance.as_bytes());
-                bytes.put_option(claim.bytes_max);
-                bytes.put_varint(u64::from(claim.count));
-            }
-            put_claim(claim, bytes);
+        Op::Claim(claim) => put_claim(claim, bytes),
+        Op::Start(lease) | Op::Defer(lease) => {
+            bytes.put_u8(if matches!(op, Op::Start(_)) { START } else { DEFER });
+            put_lease(lease, bytes);
         }
         Op::Extend { lease, length } => {
             bytes.put_u8(EXTEND);
@@ -342,14 +329,9 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
     let r = &mut reader;
     let op = match r.u8()? {
         kind @ (CREATE | CREATE_WITH_OPTIONS) => Op::Create(read_creation(kind, r)?),
-        CLAIM => Op::Claim(claim(r)?),
-        kind @ (CLAIM_WITH_OPTIONS | CLAIM_RECORDING_INSTANCES) => {
-            let records_instances = kind == CLAIM_RECORDING_INSTANCES;
-            let instance = r.text()?;
-            let bytes_max = r.option()?;
-            let count = r.narrow()?;
-            Op::Claim(Claim { instance, records_instances, bytes_max, count, ..claim(r)? })
-        }
+        kind if CLAIMS.contains(&kind) => Op::Claim(read_claim(kind, r)?),
+        START => Op::Start(lease(r)?),
+        DEFER => Op::Defer(lease(r)?),
         EXTEND => Op::Extend { lease: lease(r)?, length: millis(r)? },
         SAVE => Op::Save { lease: lease(r)?, values: list(r, |r| Ok((r.text()?, r.text()?)))? },
         LOG => Op::Log { lease: lease(r)?, offset: r.option()?, text: r.text()? },
@@ -445,9 +427,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
 
 /// Decodes an operation if it is a claim. Others cost only a look at their first byte.
 pub(crate) fn decode_claim(bytes: &[u8]) -> Option<Claim<'_>> {
-    let Op::Claim(claim) = decode_kinds(bytes, &[CLAIM, CLAIM_WITH_OPTIONS, CLAIM_RECORDING_INSTANCES])? else {
-        return None;
-    };
+    let Op::Claim(claim) = decode_kinds(bytes, &CLAIMS)? else { return None };
     Some(claim)
 }
 
@@ -489,9 +469,7 @@ pub fn tenant(bytes: &[u8]) -> Option<&str> {
             let _ = r.u8().ok()?;
         }
         kind @ (WITH_ARTIFACTS | WITH_DETAILS) => return Some(read_end(kind, r).ok()?.0.tenant),
-        CLAIM_WITH_OPTIONS | CLAIM_RECORDING_INSTANCES => {
-            let _ = (r.bytes().ok()?, r.option().ok()?, r.varint().ok()?);
-        }
+        kind if CLAIMS.contains(&kind) => return claim_tenant(kind, r).ok(),
         _ => {}
     }
     r.text().ok()
@@ -533,41 +511,6 @@ fn edit<'a>(r: &mut Reader<'a>) -> Result<Edit<'a>, Malformed> {
     let has_webhook = flag(r)?;
     let webhook = Some(r.text()?).filter(|_| has_webhook);
     Ok(Edit { tenant, task, priority, schedule, payload, max_attempts, webhook })
-}
-
-fn put_claim(claim: &Claim<'_>, bytes: &mut Vec<u8>) {
-    bytes.put_bytes(claim.tenant.as_bytes());
-    bytes.put_bytes(claim.worker.as_bytes());
-    bytes.put_u8(match claim.order {
-        ClaimOrder::Request => 0,
-        ClaimOrder::Priority => 1,
-        ClaimOrder::Fair => 2,
-    });
-    bytes.put_u8(u8::try_from(claim.count).unwrap_or(u8::MAX));
-    put_millis(claim.lease, bytes);
-    bytes.put_varint(claim.commands.len() as u64);
-    for command in &claim.commands {
-        bytes.put_bytes(command.as_bytes());
-    }
-}
-
-fn claim<'a>(r: &mut Reader<'a>) -> Result<Claim<'a>, Malformed> {
-    Ok(Claim {
-        tenant: r.text()?,
-        worker: r.text()?,
-        instance: "",
-        records_instances: false,
-        order: match r.u8()? {
-            0 => ClaimOrder::Request,
-            1 => ClaimOrder::Priority,
-            2 => ClaimOrder::Fair,
-            _ => return Err(Malformed),
-        },
-        count: r.u8()?.into(),
-        lease: millis(r)?,
-        bytes_max: None,
-        commands: (0..r.varint()?).map(|_| r.text()).collect::<Result<_, _>>()?,
-    })
 }
 
 /// Returns the output of [`encode`].

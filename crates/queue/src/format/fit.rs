@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::format::version::{V0_4, Version};
+use crate::format::version::{V0_4, V0_6, Version};
 use crate::types::backoff::RetryDelay;
 use crate::types::callbacks::CallbackOp;
 use crate::types::create::Create;
@@ -90,7 +90,8 @@ impl Fit for Option<SessionKey> {
 
 impl Fit for Claim<'_> {
     fn fit_to(self, version: Version) -> (Self, Vec<LeftOut>) {
-        (Claim { records_instances: self.records_instances && version >= V0_4, ..self }, Vec::new())
+        let records_instances = self.records_instances && version >= V0_4;
+        (Claim { records_instances, free_slots: self.free_slots.filter(|_| version >= V0_6), ..self }, Vec::new())
     }
 }
 
@@ -147,10 +148,12 @@ mod tests {
             commands: Vec::new(),
             order: ClaimOrder::Fair,
             count: 1,
+            free_slots: None,
             lease: None,
             bytes_max: Some(1),
         };
         check(claim(true), claim(false), &[]);
+        assert_eq!(Claim { free_slots: Some(0), ..claim(true) }.fit_to(V0_4).0, claim(true));
         check(Some(SessionKey { session: [7; 16], sequence: 1, floor: 1 }), None, &[]);
         check(CallbackOp::Adopt, CallbackOp::Begin, &[]);
     }

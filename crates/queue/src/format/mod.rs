@@ -13,6 +13,7 @@ pub(crate) mod backlog;
 pub(crate) mod batches;
 pub(crate) mod bulk;
 pub(crate) mod callbacks;
+mod claim;
 pub mod codec;
 pub(crate) mod create;
 pub(crate) mod events;

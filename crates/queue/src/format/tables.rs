@@ -3,8 +3,9 @@
 //! A live task has one row, and a second row for its payload, which is written once. An ended task has one row in a
 //! slice of its table. If its payload has a row already, the storage leaves it there.
 
-use base::rows::{Column, Index as RowIndex, Schema, Table, TableId, View};
+use base::rows::{Column, Index as RowIndex, IndexTerm, RowWriter, Schema, Table, TableId, Value, View};
 
+use crate::types::options::TaskMetadata;
 use crate::types::task_state::State;
 
 /// Live tasks.
@@ -70,6 +71,10 @@ const OUTERMOST: &str = r#"options: 36 after "ancestors":[""#;
 const BY_BATCH: RowIndex = RowIndex { name: "batch", group: &[BATCH], order: None, present: Some(BATCH) };
 const BY_OUTERMOST: RowIndex =
     RowIndex { name: "outermost", group: &[OUTERMOST], order: None, present: Some(OUTERMOST) };
+/// The label by which clients find the task of a Celery call.
+pub(crate) const CALL_LABEL: &str = "celery.id";
+const CALL: &str = r#"options: text after "celery.id":""#;
+const BY_CALL: RowIndex = RowIndex { name: "call", group: &[CALL], order: None, present: Some(CALL) };
 /// The expiry precedes the labels, which can have the same name. The other two only show that a task has such a key.
 const EXPIRY: &str = r#"options: number after "expiresAt":"#;
 const ORDERING: &str = r#"options: 1 after "orderingKey":"#;
@@ -77,7 +82,7 @@ const FAIRNESS: &str = r#"options: 1 after "fairnessKey":"#;
 
 const STATE_OF_QUEUE: &[&str] = &["tenant", "command", "state"];
 const BY_END: RowIndex = RowIndex { name: "finished", group: &[], order: Some("finished_at"), present: None };
-const OF_ENDED: &[RowIndex] = &[BY_QUEUE, BY_KEY, BY_END, BY_BATCH, BY_OUTERMOST];
+const OF_ENDED: &[RowIndex] = &[BY_QUEUE, BY_KEY, BY_END, BY_BATCH, BY_OUTERMOST, BY_CALL];
 const STORED_BATCH: &[Column] = columns! {
     id BLOB NULL, tenant TEXT NULL, updated_at INTEGER NULL, record BLOB NULL, created_at INTEGER NULL, name TEXT NULL,
     state TEXT NULL, summary BLOB NULL,
@@ -85,6 +90,15 @@ const STORED_BATCH: &[Column] = columns! {
 const BY_TENANT: RowIndex =
     RowIndex { name: "tenant", group: &["tenant"], order: Some("created_at"), present: Some("summary") };
 const OF_BATCHES: &[RowIndex] = &[BY_TENANT, RowIndex { name: "created", group: &[], ..BY_TENANT }];
+
+/// Returns the group of [`BY_CALL`] that contains the tasks with this value of [`CALL_LABEL`].
+pub(crate) fn call_group(id: &str) -> Vec<u8> {
+    let options = TaskMetadata { labels: [(CALL_LABEL.into(), id.into())].into(), ..TaskMetadata::default() }.to_json();
+    let mut group = Vec::new();
+    RowWriter::new(&mut group).value(IndexTerm::parse(CALL).of(Value::Text(&options)));
+    group
+}
+
 pub(crate) const TABLES: &[Table] = &[
     Table {
         name: "live",
@@ -94,7 +108,7 @@ pub(crate) const TABLES: &[Table] = &[
             created_at INTEGER, updated_at INTEGER, place INTEGER, due_lease INTEGER, due_schedule INTEGER, worker TEXT,
             lease_index INTEGER, lease_suffix BLOB, lease_until INTEGER, cancel_requested INTEGER, cancel_reason TEXT,
             error TEXT, webhook TEXT, idempotency_key TEXT, payload_bytes INTEGER, history BLOB, options TEXT NULL,
-            instance TEXT NULL, lease_latest INTEGER NULL, has_turn INTEGER NULL,
+            instance TEXT NULL, lease_latest INTEGER NULL, has_turn INTEGER NULL, prefetched INTEGER NULL,
         },
         indexes: &[
             BY_QUEUE,
@@ -117,6 +131,7 @@ pub(crate) const TABLES: &[Table] = &[
             RowIndex { name: "expiry", group: &[], order: Some(EXPIRY), present: Some(EXPIRY) },
             RowIndex { name: "ordering", group: &[ORDERING], order: None, present: Some(ORDERING) },
             RowIndex { name: "fairness", group: &[FAIRNESS], order: None, present: Some(FAIRNESS) },
+            BY_CALL,
         ],
     },
     Table { name: "payloads", sliced: false, columns: columns! { payload TEXT }, indexes: &[] },

@@ -85,7 +85,7 @@ impl Op<'_> {
             | Op::DeleteValues(_)
             | Op::Publish { .. }
             | Op::ForgetSessions { .. } => V0_5,
-            Op::AdoptRules { .. } | Op::CountOutage(_) | Op::DoubtTime(_) => V0_6,
+            Op::AdoptRules { .. } | Op::CountOutage(_) | Op::DoubtTime(_) | Op::Start(_) | Op::Defer(_) => V0_6,
             Op::SetOwned(owned) => owned.schedules.iter().map(|(_, set)| set.task.since()).fold(V0_5, Version::max),
             Op::Mirror(mirror) => latest([(true, V0_5), (mirror.spread.has_additions(), V0_6)]),
             Op::Create(create) => create.since(),
@@ -119,13 +119,14 @@ impl End<'_> {
         latest([
             (matches!(self, End::Retry { delay: RetryDelay::Exact(_), .. }), V0_4),
             (self.failure().is_some_and(|failure| failure.details.is_some()), V0_4),
+            (matches!(self, End::Resubmit { .. }), V0_6),
         ])
     }
 }
 
 impl Claim<'_> {
     fn since(&self) -> Version {
-        latest([(self.records_instances, V0_4), (self.count == 0, V0_5)])
+        latest([(self.records_instances, V0_4), (self.count == 0, V0_5), (self.free_slots.is_some(), V0_6)])
     }
 }
 
@@ -138,6 +139,7 @@ impl TaskMetadata {
             payload_encoding: _,
             dead_letter_topic: _,
             endings: _,
+            gained_attempts,
             scheduled: _,
             artifacts: _,
             retry,
@@ -162,7 +164,7 @@ impl TaskMetadata {
             (retry.is_some(), retry.unwrap_or_default().since()),
             (batch.is_some(), batch.as_deref().map_or(ALWAYS, BatchPart::since)),
             (*starts_batch, V0_5),
-            (absent_after_moves.is_some() || *is_successor || last_attempt.is_some(), V0_6),
+            (absent_after_moves.is_some() || *is_successor || last_attempt.is_some() || *gained_attempts > 0, V0_6),
             (error.is_some(), V0_4),
             (!saved.is_empty(), V0_4),
             (logs.is_some(), V0_4),

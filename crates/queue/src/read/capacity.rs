@@ -13,7 +13,7 @@ use crate::types::admission::{
     Demand, Level, Pressure, RESERVED_RESULT_BYTES, ShardUsage, Shortage, Storage, TASK_BYTES, admit,
 };
 use crate::types::batches::BatchOp;
-use crate::types::op::Op;
+use crate::types::op::{End, Op};
 use crate::types::queue_policy::QueuePolicy;
 use crate::types::rejection::Rejection;
 use crate::types::schedules::{ScheduleOp, TaskSchedule};
@@ -103,6 +103,9 @@ impl Capacity<'_> {
                 let own = last.filter(|log| task.lease().is_some_and(|held| held.index.0 == log.claim));
                 own.zip(*offset).is_some_and(|(log, offset)| offset.saturating_add(text.len() as u64) <= log.end())
             }),
+            Op::EndAttempt { lease, end: End::Resubmit { payload, .. } } => leased_slot(self.store, lease)
+                .ok()
+                .is_none_or(|slot| payload.len() <= self.store.tasks().get(slot).payload.len()),
             Op::EndAttempt { lease, .. } => leased_slot(self.store, lease).ok().is_none_or(|slot| {
                 let own = self.store.tasks().sizes_of(self.store.tasks().get(slot));
                 op.demand().growth_bytes() <= RESERVED_RESULT_BYTES as u64 + self.limits.capped(own.results, own)

@@ -15,7 +15,7 @@ use base::rows::{Row, RowView, Scan, TableId, Value};
 use base::{ShardId, Stamps};
 
 use crate::format::record;
-use crate::format::tables::{COMPLETED, DEAD, FAILED, LIVE, PAYLOADS, TABLES, table_of};
+use crate::format::tables::{CALL_LABEL, COMPLETED, DEAD, FAILED, LIVE, PAYLOADS, TABLES, call_group, table_of};
 use crate::read::checkpoint::{ShardReader, Unlisted, id_of, row};
 use crate::read::family::Family;
 use crate::read::filter::Filter;
@@ -458,6 +458,7 @@ impl Listing {
                 sources.push(source(LIVE, 0, Some(("due_schedule", group)), 0));
             }
         } else {
+            let call = filter.labels.iter().find(|(name, _)| **name == *CALL_LABEL).map(|(_, id)| call_group(id));
             for table in self.tables() {
                 let mut groups_help = true;
                 // Few tasks are leased or have a given key, and other indexes find them.
@@ -473,6 +474,8 @@ impl Listing {
                         }
                     } else if let Order::Finished { .. } = order {
                         sources.push(source(table, slice, Some(("finished", Vec::new())), 0));
+                    } else if let Some(group) = &call {
+                        sources.push(source(table, slice, Some(("call", group.clone())), 0));
                     } else if let Some(groups) = &of_family {
                         sources.extend(groups.iter().map(|group| source(table, slice, Some(group.clone()), 0)));
                     } else if let Some(groups) = shard.groups(filter, table, slice, &mut groups_help)? {

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use base::Millis;
 
-use crate::rules::lease::lease_bounds;
+use crate::rules::lease::{lease_bounds, time_limit};
 use crate::state::packed::Field;
 use crate::state::task::{Lease, LeaseDetails, Slot};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
+use crate::task::lifecycle::LEASE_EXPIRED;
 use crate::task::selection::Selection;
 use crate::task::store::TaskStore;
 use crate::types::history::HistoryKind;
@@ -35,7 +36,13 @@ struct Holder {
 pub(crate) fn outcome(store: &mut TaskStore, op: &Claim<'_>, observer: &mut impl TaskObserver) -> Outcome {
     let mut grants = Vec::with_capacity(usize::from(op.count).min(store.tasks().len()));
     claim(store, op, observer, |store, Leased { slot, token, length }| {
-        grants.push(Grant { task: store.view(store.tasks().get(slot)), token, length });
+        let leased = store.tasks().get(slot);
+        let mut task = store.view(leased);
+        // Such a worker enforces the limit itself, from the start of the function.
+        if let Some(limit) = op.free_slots.and_then(|_| time_limit(store, leased.queue, leased)) {
+            Arc::make_mut(task.options.get_or_insert_default()).attempt_timeout = Some(limit);
+        }
+        grants.push(Grant { task, token, length });
     });
     if op.count == 0 && store.next_for(op).is_some() { Outcome::Done } else { Outcome::Claimed(grants) }
 }
@@ -65,6 +72,11 @@ pub(crate) fn claim(
             store.expire(store.first_of(&selection), observer);
             continue;
         }
+        let is_prefetched = claim.free_slots.is_some_and(|slots| count >= slots);
+        if is_prefetched && needs_free_slot(store, &selection, claim.tenant) {
+            store.wake_claims(selection.queue);
+            break;
+        }
         // A ready task does not change, so this is the time at which it became ready.
         let waited = store.clocks().schedule - store.selected(&selection).updated_at;
         let size = store.selected(&selection).size();
@@ -72,25 +84,39 @@ pub(crate) fn claim(
             break;
         }
         room = room.saturating_sub(size);
-        let leased = lease(store, &selection, claim, &holder);
+        let leased = lease(store, &selection, claim, &holder, is_prefetched);
         store.count_transition(selection.queue, Transition::Claimed { waited });
         on_leased(store, leased);
         count += 1;
     }
 }
 
-fn lease(store: &mut TaskStore, selection: &Selection, claim: &Claim<'_>, holder: &Holder) -> Leased {
+/// Returns whether a task must start as soon as it is claimed: a limit counts its lease, it can expire, or it may have
+/// killed its last worker.
+fn needs_free_slot(store: &TaskStore, selection: &Selection, tenant: &str) -> bool {
+    let task = store.selected(selection);
+    store.queue_policy(selection.queue).is_some_and(|own| own.limits.counts_leases())
+        || store.tasks().tenant(tenant).is_some_and(|tenant| tenant.limiter.is_some())
+        || task.expires_at().is_some()
+        || task.text(Field::LastError) == Some(LEASE_EXPIRED)
+}
+
+fn lease(
+    store: &mut TaskStore,
+    selection: &Selection,
+    claim: &Claim<'_>,
+    holder: &Holder,
+    is_prefetched: bool,
+) -> Leased {
     let worker = claim.worker;
     let attempt = store.selected(selection).attempts + 1;
     let token = store.next_lease_token(attempt);
-    let max_run = store.queue_policy(selection.queue).and_then(|policy| policy.max_run);
-    let own = store.selected(selection).attempt_timeout();
-    let limit = max_run.into_iter().chain(own).min();
+    let limit = time_limit(store, selection.queue, store.selected(selection));
     let length = lease_bounds(store, selection.queue).clamp(claim.lease).min(limit.unwrap_or(Millis::MAX));
     let deadline = store.clocks().lease + length;
     let until = store.clocks().schedule + length;
-    let latest = limit.map(|limit| store.clocks().lease + limit);
-    let details = LeaseDetails { instance: holder.instance.clone(), latest }.stored();
+    let latest = limit.filter(|_| !is_prefetched).map(|limit| store.clocks().lease + limit);
+    let details = LeaseDetails { instance: holder.instance.clone(), latest, is_prefetched }.stored();
     let LeaseToken { index, suffix, .. } = token;
     let since = Some(store.clocks().schedule);
     let lease = Lease { worker: holder.worker.clone(), index, suffix, deadline, until, since, details };

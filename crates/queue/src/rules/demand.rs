@@ -64,6 +64,7 @@ impl Op<'_> {
             Op::EndAttempt { end, .. } => {
                 let (bytes, artifacts) = match end {
                     End::Release { .. } | End::Retry { .. } => return Demand::Nothing,
+                    End::Resubmit { payload, .. } => return Demand::GrowsTask(payload.len()),
                     End::Complete { result, remark, artifacts } => (result.len() + remark.len(), artifacts),
                     End::Fail { result, artifacts, .. } => (result.map_or(0, <[u8]>::len), artifacts),
                 };
@@ -75,6 +76,8 @@ impl Op<'_> {
             Op::Claim(_)
             | Op::Extend { .. }
             | Op::Progress { .. }
+            | Op::Start(_)
+            | Op::Defer(_)
             | Op::Cancel { .. }
             | Op::Delete(_)
             | Op::Discard(_)

@@ -5,7 +5,7 @@ use crate::format::record::{self, RecordPlace};
 use crate::format::tables::DEAD;
 use crate::rules::limits::check_payload;
 use crate::state::ended::Redrivable;
-use crate::state::packed::{Field, Packed};
+use crate::state::packed::Field;
 use crate::state::task::{Due, Slot, Stage};
 use crate::task::events::HistoryNote;
 use crate::task::store::TaskStore;
@@ -84,10 +84,7 @@ fn disown_children(store: &mut TaskStore, slot: Slot) {
     let Some(extras) = store.tasks().get(slot).extras.as_deref() else { return };
     let Some(mut options) = extras.packed.options() else { return };
     if options.disown_children() {
-        let fields = [Field::Webhook, Field::IdempotencyKey, Field::LastError];
-        let texts = fields.map(|field| (field, extras.packed.text(field).unwrap_or_default()));
-        let packed = Packed::new(&texts, Some(options));
-        store.change_extras(slot, |extras| extras.packed = packed);
+        store.change_extras(slot, |extras| extras.packed.change_options(|former| *former = options));
     }
 }
 

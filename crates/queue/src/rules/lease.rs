@@ -2,7 +2,8 @@
 
 use base::{LeaseTime, Millis};
 
-use crate::state::task::{Slot, Task};
+use crate::rules::limits::check_payload;
+use crate::state::task::{Lease, Slot, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::lifecycle::{AttemptEnd, Ending};
@@ -23,6 +24,11 @@ pub(super) fn lease_bounds(store: &TaskStore, queue: u32) -> LeaseBounds {
     store.queue_policy(queue).map_or(store.policy().lease, |own| own.lease(store.policy()))
 }
 
+/// Returns the maximum time of an attempt of a task in `queue`.
+pub(super) fn time_limit(store: &TaskStore, queue: u32, task: &Task) -> Option<Millis> {
+    store.queue_policy(queue).and_then(|policy| policy.max_run).into_iter().chain(task.attempt_timeout()).min()
+}
+
 /// Returns the task if the caller holds its lease now.
 ///
 /// Checks the deadline in the task's record, not a timer: the lease ends at its deadline, even if the due phase has not
@@ -39,9 +45,14 @@ pub(crate) fn extend(
     length: Option<Millis>,
 ) -> Result<Outcome, Rejection> {
     let slot = leased_slot(store, lease)?;
-    let length = lease_bounds(store, store.tasks().get(slot).queue).clamp(length);
-    let lease = store.tasks().get(slot).lease().expect("it is held");
-    let latest = lease.details.as_ref().and_then(|details| details.latest);
+    let task = store.tasks().get(slot);
+    let length = lease_bounds(store, task.queue).clamp(length);
+    let lease = task.lease().expect("it is held");
+    let latest = match lease.is_prefetched() {
+        // The task can start at any time.
+        true => limit_from_now(store, task),
+        false => lease.details.as_ref().and_then(|details| details.latest),
+    };
     let asked = store.clocks().lease + length;
     let deadline = lease.deadline.max(latest.map_or(asked, |latest| asked.min(latest)));
     let remaining = deadline - store.clocks().lease;
@@ -50,6 +61,25 @@ pub(crate) fn extend(
     store.move_deadline(slot, deadline, until);
     note_lease(store, slot, HistoryKind::Extended, State::Leased, Some(remaining));
     Ok(Outcome::Extended { remaining, until, cancel_requested: store.tasks().get(slot).cancel_requested })
+}
+
+fn limit_from_now(store: &TaskStore, task: &Task) -> Option<LeaseTime> {
+    time_limit(store, task.queue, task).map(|limit| store.clocks().lease + limit)
+}
+
+/// Records that the function of a task starts now.
+pub(crate) fn start(store: &mut TaskStore, lease: &LeaseRef<'_>) -> Result<Outcome, Rejection> {
+    let slot = leased_slot(store, lease)?;
+    let latest = limit_from_now(store, store.tasks().get(slot));
+    store.change_lease(slot, |details| (details.is_prefetched, details.latest) = (false, latest));
+    Ok(Outcome::Done)
+}
+
+/// Records that the function of a task has not started.
+pub(crate) fn defer(store: &mut TaskStore, lease: &LeaseRef<'_>) -> Result<Outcome, Rejection> {
+    let slot = leased_slot(store, lease)?;
+    store.change_lease(slot, |details| (details.is_prefetched, details.latest) = (true, None));
+    Ok(Outcome::Done)
 }
 
 /// Extends a lease, and records the progress of the attempt.
@@ -76,6 +106,9 @@ pub(crate) fn save(store: &mut TaskStore, lease: &LeaseRef<'_>, values: &[(&str,
         return Err(Rejection::StateTooLarge);
     }
     store.change_extras(slot, |extras| extras.change_reports(|reports| reports.saved = saved));
+    if store.tasks().get(slot).lease().is_some_and(Lease::is_prefetched) {
+        return start(store, lease);
+    }
     Ok(Outcome::Done)
 }
 
@@ -145,6 +178,10 @@ pub(crate) fn end_attempt(
     match *end {
         End::Release { delay } => release(store, lease, delay, observer),
         End::Retry { delay, failure } => retry(store, lease, delay, failure, observer),
+        End::Resubmit { delay, failure, payload, priority } => {
+            prepare_resubmission(store, leased_slot(store, lease)?, payload, priority)?;
+            retry(store, lease, RetryDelay::Exact(delay), failure, observer)
+        }
         End::Complete { result, remark, ref artifacts } => {
             finish(store, lease, &Ending::Completed { result, error: remark, artifacts }, observer)
         }
@@ -185,6 +222,28 @@ fn release(
     store.note(slot, HistoryKind::Released, &note);
     store.give_back(slot, delay.map(|delay| store.due_after(delay)));
     Ok(Outcome::Released)
+}
+
+/// Gives a leased task one more attempt, and the payload and the priority for it.
+fn prepare_resubmission(
+    store: &mut TaskStore,
+    slot: Slot,
+    payload: &[u8],
+    priority: Option<u8>,
+) -> Result<(), Rejection> {
+    let queue = store.tasks().get(slot).queue;
+    check_payload(store, queue, payload)?;
+    let priority =
+        priority.map(|asked| store.queue_policy(queue).map_or(asked.min(9), |own| own.priority(asked.min(9))));
+    store.replace_payload(slot, payload);
+    let details = store.change_details(slot);
+    *details.max_attempts = details.max_attempts.saturating_add(1);
+    *details.priority = priority.unwrap_or(*details.priority);
+    store.change_extras(slot, |extras| {
+        extras.packed.change_options(|options| options.gained_attempts = options.gained_attempts.saturating_add(1));
+        extras.change_reports(|reports| reports.saved.clear());
+    });
+    Ok(())
 }
 
 /// Ends a failed attempt.

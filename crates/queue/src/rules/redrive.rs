@@ -105,7 +105,7 @@ fn find_ended(store: &mut TaskStore, redrive: &Redrive<'_>) -> Result<EndedTask,
 }
 
 /// Makes a task live under the same id. If its attempts are kept and used up, the task gets one more. The raised
-/// maximum remains, even if a later redrive resets the attempts.
+/// maximum remains, even if a later redrive resets the attempts. Those gained by resubmissions do not remain.
 fn revive(
     store: &mut TaskStore,
     redrive: &Redrive<'_>,
@@ -119,7 +119,7 @@ fn revive(
     options.error = record.error_details().stored(live_stack_bytes_max(&record.error, store.policy().error_bytes_max));
     observer.before_redrive(&record, &mut options);
     let attempts = if redrive.keep_attempts { record.attempts } else { 0 };
-    let used_up = attempts >= record.max_attempts;
+    let gained = if redrive.keep_attempts { 0 } else { std::mem::take(&mut options.gained_attempts) };
     let texts = [
         (Field::Webhook, &*record.webhook),
         (Field::IdempotencyKey, &record.idempotency_key),
@@ -136,7 +136,7 @@ fn revive(
         queue,
         attempts,
         // May exceed the limit for new tasks: the number of an attempt never exceeds the maximum.
-        max_attempts: if used_up { attempts.saturating_add(1) } else { record.max_attempts },
+        max_attempts: record.max_attempts.saturating_sub(gained).max(attempts.saturating_add(1)),
         priority: redrive.priority.unwrap_or(record.priority).min(9),
         cancel_requested: false,
         saving: SaveState::default(),

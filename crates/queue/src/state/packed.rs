@@ -72,6 +72,14 @@ impl Packed {
         self.0 = bytes.as_slice().into();
     }
 
+    /// Changes the options, and keeps the texts.
+    pub(crate) fn change_options(&mut self, change: impl FnOnce(&mut TaskMetadata)) {
+        let mut options = self.options().unwrap_or_default();
+        change(&mut options);
+        let fields = [Field::Webhook, Field::IdempotencyKey, Field::LastError];
+        *self = Packed::new(&fields.map(|field| (field, self.text(field).unwrap_or_default())), Some(options));
+    }
+
     pub(crate) fn options(&self) -> Option<TaskMetadata> {
         self.get(Field::OptionBytes)?;
         let text = |field| self.text(field).map(Box::from);

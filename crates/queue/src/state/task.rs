@@ -78,6 +78,8 @@ pub(crate) struct LeaseDetails {
     pub(crate) instance: Arc<str>,
     /// Extensions do not move the deadline beyond this time.
     pub(crate) latest: Option<LeaseTime>,
+    /// See [`crate::op::Claim::free_slots`]. Such a lease has no `latest`.
+    pub(crate) is_prefetched: bool,
 }
 
 /// Maximum size of the other properties of a task in a message to its worker, in bytes: names, ids and times.
@@ -87,6 +89,10 @@ impl Lease {
     /// Returns the token of the lease for the attempt with this number.
     pub(crate) fn token(&self, attempt: u32) -> LeaseToken {
         LeaseToken { attempt, index: self.index, suffix: self.suffix }
+    }
+
+    pub(crate) fn is_prefetched(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.is_prefetched)
     }
 
     /// Returns the process of the worker, if the claim has named it.
@@ -102,7 +108,7 @@ impl Lease {
 impl LeaseDetails {
     /// Returns the value to store: `None` if no field is set.
     pub(crate) fn stored(self) -> Option<Box<LeaseDetails>> {
-        (self.latest.is_some() || !self.instance.is_empty()).then(|| Box::new(self))
+        (self.latest.is_some() || self.is_prefetched || !self.instance.is_empty()).then(|| Box::new(self))
     }
 }
 

@@ -3,7 +3,7 @@
 use base::Stamps;
 use base::machine::Notice;
 
-use crate::state::task::{Slot, Stage};
+use crate::state::task::{Lease, Slot, Stage};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::lifecycle::LEASE_EXPIRED;
@@ -72,7 +72,12 @@ impl TaskStore {
                 self.change_queue(queue);
                 self.tasks.queues[queue as usize].counters.totals.expired += 1;
                 self.count_transition(queue, Transition::LeaseExpired);
-                self.end_attempt(slot, RetryDelay::Backoff, Failure::plain(LEASE_EXPIRED), observer);
+                let task = self.tasks.get(slot);
+                if task.lease().is_some_and(Lease::is_prefetched) && !task.cancel_requested {
+                    self.give_back_expired(slot);
+                } else {
+                    self.end_attempt(slot, RetryDelay::Backoff, Failure::plain(LEASE_EXPIRED), observer);
+                }
             }
             Stage::Ready { .. } | Stage::Held => panic!("a ready task has no deadline"),
         }

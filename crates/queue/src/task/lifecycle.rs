@@ -19,7 +19,7 @@ use crate::format::artifacts::encode_contents;
 use crate::state::extras::Extras;
 use crate::state::packed::Field;
 use crate::state::paging::weight;
-use crate::state::task::{Due, Lease, Slot, Stage, Task};
+use crate::state::task::{Due, Lease, LeaseDetails, Slot, Stage, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::selection::Selection;
@@ -39,6 +39,8 @@ use crate::types::task_state::State;
 pub(crate) struct TaskDetails<'a> {
     pub(crate) max_attempts: &'a mut u32,
     pub(crate) cancel_requested: &'a mut bool,
+    /// Only that of a leased task may change.
+    pub(crate) priority: &'a mut u8,
 }
 
 /// How a task ends.
@@ -151,6 +153,34 @@ impl TaskStore {
         self.wait(slot, due);
     }
 
+    /// Returns a prefetched task whose lease has expired. Its error keeps it from being prefetched again, because it may
+    /// have started and killed its worker before that could report the start.
+    pub(super) fn give_back_expired(&mut self, slot: Slot) {
+        let task = self.tasks.get(slot);
+        let worker = task.lease().map(|lease| lease.worker.clone()).unwrap_or_default();
+        let note = HistoryNote {
+            from: Some(State::Leased),
+            to: Some(State::Ready),
+            worker: &worker,
+            instance: self.recorded_instance(slot),
+            attempt: task.attempts,
+            reason: LEASE_EXPIRED,
+            ..HistoryNote::default()
+        };
+        self.note(slot, HistoryKind::Released, &note);
+        self.set_last_error(slot, LEASE_EXPIRED, ErrorDetails::default());
+        self.give_back(slot, None);
+    }
+
+    /// Changes the rare properties of a lease, except its instance.
+    pub(crate) fn change_lease(&mut self, slot: Slot, change: impl FnOnce(&mut LeaseDetails)) {
+        self.change(slot);
+        let Stage::Leased(lease) = &mut self.tasks.slab.get_mut(slot).stage else { panic!("the task is leased") };
+        let mut details = *lease.details.take().unwrap_or_default();
+        change(&mut details);
+        lease.details = details.stored();
+    }
+
     /// Ends a waiting task that has expired.
     pub(crate) fn expire(&mut self, slot: Slot, observer: &mut impl TaskObserver) {
         let originator = std::mem::replace(&mut self.originator, Originator::SYSTEM);
@@ -223,11 +253,11 @@ impl TaskStore {
         let random =
             base::rng::mix_all(&[self.ids.incarnation_of(task.key), task.key, u64::from(attempts), self.entry.index.0]);
         let of_queue = self.queue_policy(task.queue).map(|own| &own.backoff);
-        let of_task = task.extras.as_ref().and_then(|extras| extras.packed.options()?.retry);
-        let own = of_queue.into_iter().chain(&of_task);
+        let options = task.extras.as_ref().and_then(|extras| extras.packed.options()).unwrap_or_default();
+        let own = of_queue.into_iter().chain(&options.retry);
         let backoff = own.fold(self.policy.backoff, |general, own| own.over(general));
         let delay = match delay {
-            RetryDelay::Backoff => backoff.delay(attempts, random),
+            RetryDelay::Backoff => backoff.delay(attempts.saturating_sub(options.gained_attempts).max(1), random),
             RetryDelay::Limited(delay) => delay.min(backoff.max),
             RetryDelay::Exact(delay) => delay,
         };
@@ -374,8 +404,8 @@ impl TaskStore {
     /// Announces a change of a live task's details and returns them.
     pub(crate) fn change_details(&mut self, slot: Slot) -> TaskDetails<'_> {
         self.change(slot);
-        let task = self.tasks.slab.get_mut(slot);
-        TaskDetails { max_attempts: &mut task.max_attempts, cancel_requested: &mut task.cancel_requested }
+        let Task { max_attempts, cancel_requested, priority, .. } = self.tasks.slab.get_mut(slot);
+        TaskDetails { max_attempts, cancel_requested, priority }
     }
 
     /// Changes the texts of a live task, or what its attempts have reported.

@@ -67,6 +67,7 @@ impl TaskStore {
         row.added_text(details.map_or("", |details| &details.instance));
         row.added_number(details.and_then(|details| details.latest).map(|time| time.0));
         row.added_number(self.has_turn(task).then_some(1));
+        row.added_number(details.is_some_and(|details| details.is_prefetched).then_some(1));
     }
 }
 
@@ -127,11 +128,12 @@ impl LiveRow<'_> {
             extras.change_reports(|reports| reports.cancel_reason = cancel_reason.into());
         }
         let instance = row.added_text()?.into();
-        let details = LeaseDetails { instance, latest: row.added_number()?.map(LeaseTime) }.stored();
-        if let Stage::Leased(lease) = &mut stage {
-            lease.details = details;
-        }
+        let latest = row.added_number()?.map(LeaseTime);
         let has_turn = row.added_number()?.is_some();
+        let is_prefetched = row.added_number()?.is_some();
+        if let Stage::Leased(lease) = &mut stage {
+            lease.details = LeaseDetails { instance, latest, is_prefetched }.stored();
+        }
         if usize::from(priority) >= PRIORITIES || !row.is_empty() {
             return Err(Malformed);
         }

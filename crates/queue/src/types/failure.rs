@@ -52,7 +52,7 @@ pub struct Failure<'a> {
 
 impl<'a> Failure<'a> {
     /// Returns a failure without details.
-    pub(crate) fn plain(message: &'a str) -> Failure<'a> {
+    pub fn plain(message: &'a str) -> Failure<'a> {
         Failure { message, details: None }
     }
 }

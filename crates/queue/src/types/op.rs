@@ -47,7 +47,11 @@ pub enum Op<'a> {
         /// A remark for people. May be empty.
         text: &'a str,
     },
-    /// Saves values for later attempts. Each replaces an earlier value with its name.
+    /// Records that the function of a task starts now: its attempt counts, and its time limit begins.
+    Start(LeaseRef<'a>),
+    /// Records that the function of a leased task has not started. The task is then [prefetched](Claim::free_slots).
+    Defer(LeaseRef<'a>),
+    /// Saves values for later attempts. Each replaces an earlier value with its name. Starts a prefetched task.
     Save {
         /// The task and the proof that the caller holds its lease.
         lease: LeaseRef<'a>,
@@ -254,6 +258,18 @@ pub enum End<'a> {
         /// The error.
         failure: Failure<'a>,
     },
+    /// The attempt has failed, and its worker decides on the next one. The task gains an attempt for it, and loses its
+    /// saved state.
+    Resubmit {
+        /// Time until the next attempt.
+        delay: Millis,
+        /// The error.
+        failure: Failure<'a>,
+        /// The payload of the next attempt, as JSON.
+        payload: &'a [u8],
+        /// The priority, 0 to 9, if it changes.
+        priority: Option<u8>,
+    },
     /// The task is completed.
     Complete {
         /// The result, as JSON.
@@ -298,7 +314,7 @@ impl<'a> End<'a> {
     /// Returns the error of a failed attempt.
     pub fn failure(&self) -> Option<Failure<'a>> {
         match self {
-            End::Retry { failure, .. } | End::Fail { failure, .. } => Some(*failure),
+            End::Retry { failure, .. } | End::Resubmit { failure, .. } | End::Fail { failure, .. } => Some(*failure),
             End::Release { .. } | End::Complete { .. } => None,
         }
     }
@@ -307,7 +323,7 @@ impl<'a> End<'a> {
     pub fn artifacts(&self) -> &[Upload<'a>] {
         match self {
             End::Complete { artifacts, .. } | End::Fail { artifacts, .. } => artifacts,
-            End::Release { .. } | End::Retry { .. } => &[],
+            End::Release { .. } | End::Retry { .. } | End::Resubmit { .. } => &[],
         }
     }
 }
@@ -330,6 +346,9 @@ pub struct Claim<'a> {
     /// Maximum number of tasks. With 0 the claim is a *probe*: it waits like any claim, but leases nothing. Its outcome
     /// is `Done` if it has found a task.
     pub count: u16,
+    /// The number of tasks that the worker starts at once. The others are *prefetched*: until [`Op::Start`], their time
+    /// limits do not run, and the end of their leases uses no attempt. The claim stops at a task that needs a free slot.
+    pub free_slots: Option<u16>,
     /// The length of the leases. `None` uses the default.
     pub lease: Option<Millis>,
     /// Maximum size of the tasks together, in bytes of payloads and texts. The first task may be larger. `None` has no
@@ -501,6 +520,8 @@ impl Originator {
             Op::Claim(_)
             | Op::Extend { .. }
             | Op::Progress { .. }
+            | Op::Start(_)
+            | Op::Defer(_)
             | Op::Save { .. }
             | Op::Log { .. }
             | Op::EndAttempt { .. }

@@ -35,6 +35,9 @@ pub struct TaskMetadata {
     /// How many times the task had ended with a webhook before its last redrive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endings: Option<u32>,
+    /// The attempts that it has gained, one for each [resubmission](crate::op::End::Resubmit).
+    #[serde(skip_serializing_if = "is_zero")]
+    pub gained_attempts: u32,
     /// The schedule that created the task.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scheduled: Option<Box<Scheduled>>,

@@ -252,6 +252,23 @@ impl OwnBackoff {
     }
 }
 
+impl QueueLimits {
+    /// Returns whether a limit counts leased tasks, their workers or their starts.
+    pub fn counts_leases(&self) -> bool {
+        let QueueLimits {
+            pending: _,
+            payload_bytes: _,
+            pending_per_key: _,
+            in_flight,
+            consumers,
+            in_flight_per_key,
+            rate,
+            rate_per_key,
+        } = self;
+        in_flight.or(*consumers).or(*in_flight_per_key).is_some() || rate.or(*rate_per_key).is_some()
+    }
+}
+
 impl QueuePolicy {
     /// Returns the policy as JSON.
     pub fn to_json(&self) -> String {

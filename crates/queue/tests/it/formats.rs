@@ -246,12 +246,14 @@ fn operations() {
         worker: "w1",
         instance: "",
         records_instances: false,
+        free_slots: None,
         commands: vec!["mail", "print"],
         order: ClaimOrder::Request,
         count: 10,
         lease: Some(Millis(30_000)),
         bytes_max: None,
     };
+    let for_slots = Claim { free_slots: Some(300), records_instances: true, ..claim.clone() };
     let redrive = Redrive {
         tenant: "acme",
         task: TaskKey(300),
@@ -566,6 +568,15 @@ fn operations() {
             policy: None,
             pause: None,
         }),
+        lease(Credential::Token(token)).end(End::Resubmit {
+            delay: Millis(300),
+            failure: Failure { message: "busy", details: Some(ErrorDetails { kind: "KeyError", stack: "at x" }) },
+            payload: b"2",
+            priority: Some(7),
+        }),
+        Op::Claim(for_slots),
+        Op::Start(lease(Credential::Token(token))),
+        Op::Defer(lease(Credential::Token(token))),
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -776,6 +787,7 @@ fn checkpoint() {
         worker: "w1",
         instance: "",
         records_instances: false,
+        free_slots: None,
         commands: vec!["mail"],
         order: ClaimOrder::Request,
         count: 4,

@@ -139,6 +139,7 @@ impl World {
                     worker: if command == 0 { "w1" } else { "w2" },
                     instance: "",
                     records_instances: false,
+                    free_slots: None,
                     commands: vec![COMMANDS[usize::from(command)]],
                     order: ClaimOrder::Request,
                     count: 2,

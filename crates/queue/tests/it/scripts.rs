@@ -267,6 +267,7 @@ impl Script {
         };
         let claim = Claim {
             records_instances: false,
+            free_slots: args.take_key("slots").map(str::parse).transpose()?,
             tenant: args.take_key("tenant").unwrap_or("acme"),
             worker: args.take_key("worker").unwrap_or("w1"),
             instance: args.take_key("instance").unwrap_or(""),
@@ -730,6 +731,21 @@ impl goldenscript::Runner for Script {
                 let length = args.take_key("by").map(millis).transpose()?;
                 self.apply(&Op::Extend { lease, length })
             }
+            // start tN, defer tN
+            "start" | "defer" => {
+                let lease = self.lease(&mut args)?;
+                self.apply(&if command.name == "start" { Op::Start(lease) } else { Op::Defer(lease) })
+            }
+            // resubmit tN payload=JSON [delay=D] [priority=N]
+            "resubmit" => {
+                let lease = self.lease(&mut args)?;
+                self.apply(&lease.end(End::Resubmit {
+                    delay: millis(args.take_key("delay").unwrap_or("0s"))?,
+                    failure: queue::failure::Failure::plain("again"),
+                    payload: args.take_key("payload").ok_or("which payload?")?.as_bytes(),
+                    priority: args.take_key("priority").map(str::parse).transpose()?,
+                }))
+            }
             // release tN [token=N | worker=W]
             "release" => {
                 let lease = self.lease(&mut args)?;
@@ -1160,12 +1176,12 @@ macro_rules! scripts {
 scripts! {
     lifecycle {
         create, delay, run_at, claim, complete, fail, nack, release, snooze, expiry, cancel, redrive,
-        redrive_keep, options
+        redrive_keep, options, resubmit
     }
     keys { ordering, fairness, limits, rate }
     options { expiry, attempt_timeout, retry, progress }
     backoff { fixed, linear, exponential, exp_equal_jitter, exp_full_jitter, explicit_delay, kept_delay }
-    lease { length, extend, late_completion, tokens, workers, holders, tenants, outage, wall_jump }
+    lease { length, extend, late_completion, tokens, workers, holders, tenants, outage, wall_jump, prefetch }
     order { priority, fifo, several_queues, all_queues, returns_go_to_the_tail, size }
     topic { new_tasks, attempts, leases, in_flight, consumers, rate, turns, retention, keys, versions, restart, tenant }
     pause { queue, by_itself, turns, restart }

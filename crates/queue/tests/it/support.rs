@@ -252,6 +252,7 @@ pub(crate) fn claim(shard: &mut Shard, worker: &str) -> Option<Grant> {
         worker,
         instance: "",
         records_instances: false,
+        free_slots: None,
         commands: vec![],
         order: ClaimOrder::Fair,
         count: 1,

@@ -38,6 +38,7 @@ fn claim(worker: &'static str, commands: Vec<&'static str>, order: ClaimOrder) -
         worker,
         instance: "",
         records_instances: false,
+        free_slots: None,
         commands,
         order,
         count: 1,

@@ -166,6 +166,7 @@ async fn call(client: &Client, route: &str, queue: &str, objects: &Objects) -> (
         "POST /tasks/{id}/logs" => json!({"text": "a", "offset": 0}),
         "POST /tasks/{id}/children" => json!({"tasks": []}),
         "POST /tasks/{id}/heartbeat" | "POST /tasks/{id}/nack" | "POST /tasks/{id}/abandon" => json!({}),
+        "POST /tasks/{id}/start" | "POST /tasks/{id}/resubmit" => json!({}),
         "POST /workers/subscriptions" => json!({"callbackUrl": objects.hook, "eventTypes": [queue]}),
         _ => json!([]),
     };

@@ -151,6 +151,7 @@ async fn a_reply_that_is_never_read_is_given_back() {
     let created = client.task(&id).await;
     let claim = Claim {
         records_instances: false,
+        free_slots: None,
         tenant: text(&created, "tenantId"),
         worker: "w",
         instance: "",

@@ -152,7 +152,10 @@ impl Claiming {
         let divide = || self.divide(claimant, claim, can_exceed.then_some(pending_body_bytes_max));
         let mut division = divide();
         let (mut position, mut grants) = self.claim_now(&mut division).await.map_err(unavailable)?;
-        if grants.is_empty() && wait > Millis(0) {
+        if claim.free_slots == Some(0) && wait > Millis(0) {
+            // A ready task that needs a free slot would wake it again and again.
+            warnings.add("waitSeconds", "waitSeconds has no effect if freeSlots is 0");
+        } else if grants.is_empty() && wait > Millis(0) {
             if self.lifecycle.is_draining() {
                 return Err(unavailable(Unavailable::Draining));
             }
@@ -199,8 +202,9 @@ impl Claiming {
         bytes_max: usize,
         without_leader: impl Fn(Duration),
     ) -> Claimed {
-        let ValidClaim { ref commands, order, count, lease } = *claim;
-        let claim = ValidClaim { commands: commands.iter().map(|command| &**command).collect(), order, count, lease };
+        let ValidClaim { ref commands, order, count, free_slots, lease } = *claim;
+        let commands = commands.iter().map(|command| &**command).collect();
+        let claim = ValidClaim { commands, order, count, free_slots, lease };
         let Claimant { tenant, name, instance, agent, profile } = claimant;
         let process = Process { tenant, name, instance };
         let _waiter = self.waiting.enter_stream(tenant, &claim.commands);
@@ -260,6 +264,7 @@ impl Claiming {
             worker: claimant.name,
             instance: claimant.instance,
             records_instances: !claimant.instance.is_empty(),
+            free_slots: claim.free_slots,
             commands: Vec::new(),
             order: claim.order,
             count: claim.count,

@@ -23,6 +23,8 @@ pub struct ClaimRequest<'a, C> {
     pub order: &'a str,
     /// Maximum number of tasks, at least 1.
     pub count: u16,
+    /// The number of tasks that start at once, if the worker prefetches.
+    pub free_slots: Option<u16>,
     /// The length of the leases.
     pub lease: Option<Seconds>,
 }
@@ -33,6 +35,7 @@ pub struct ValidClaim<N> {
     pub(super) commands: Vec<N>,
     pub(super) order: ClaimOrder,
     pub(super) count: u16,
+    pub(super) free_slots: Option<u16>,
     pub(super) lease: Option<Millis>,
 }
 
@@ -50,15 +53,21 @@ impl<'a, C: Iterator<Item = &'a str>> ClaimRequest<'a, C> {
         if commands.is_empty() {
             commands = caller.all_queues()?;
         }
-        Ok(ValidClaim { commands, order, count: self.count, lease: checks::lease_length(self.lease) })
+        Ok(ValidClaim {
+            commands,
+            order,
+            count: self.count,
+            free_slots: self.free_slots,
+            lease: checks::lease_length(self.lease),
+        })
     }
 }
 
 impl ValidClaim<&str> {
     /// Returns a claim that outlives its request.
     pub fn into_owned(self) -> ValidClaim<Box<str>> {
-        let ValidClaim { commands, order, count, lease } = self;
-        ValidClaim { commands: commands.into_iter().map(Box::from).collect(), order, count, lease }
+        let ValidClaim { commands, order, count, free_slots, lease } = self;
+        ValidClaim { commands: commands.into_iter().map(Box::from).collect(), order, count, free_slots, lease }
     }
 
     /// Warns of leases that the bounds of their queue have changed. A task's own time limit is not such a change.

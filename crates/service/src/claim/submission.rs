@@ -28,11 +28,20 @@ pub(super) async fn claim_in_turn(shards: &Shards, plan: &Plan<'_>) -> Result<Cl
         }
         match claim_on(shards, *shard, claim, None).await {
             Ok(claimed) if !claimed.1.is_empty() => return Ok(claimed),
+            // A worker that prefetched from the next shard would never have a free slot for the tasks of this one.
+            Ok(claimed) if claim.free_slots == Some(0) && plan.len() > 1 && has_task(shards, *shard, claim).await => {
+                return Ok(claimed);
+            }
             Err(why) if nothing.is_err() => return if why.is_definite() { nothing } else { Err(why) },
             other => nothing = nothing.and(other),
         }
     }
     nothing
+}
+
+async fn has_task(shards: &Shards, shard: ShardId, claim: &Claim<'_>) -> bool {
+    let probed = Box::pin(submit(shards, shard, &operations::probe(claim.clone()), None));
+    probed.await.is_ok_and(|(_, has_found)| has_found)
 }
 
 /// Waits up to `wait` for tasks in any shard of the plan.

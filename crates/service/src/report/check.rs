@@ -55,6 +55,12 @@ impl ReportChecks {
         self.report(lease, proposal, LegacyErrorText::Leases)
     }
 
+    /// Checks the report that the function of a task has started, or has not.
+    pub fn start<'a>(&self, caller: Caller<'a>, lease: Lease<'a>, has_started: bool) -> Report<'a, ()> {
+        let proposal = operations::start(lease.of_tenant(caller.tenant()), has_started);
+        self.report(lease, Ok(proposal), LegacyErrorText::Leases)
+    }
+
     /// Checks the return of a task to its queue, where it is ready after `delay`. The attempt does not count.
     pub fn abandon<'a, T: From<AttemptEnd>>(
         &self,

@@ -9,6 +9,7 @@ mod log;
 mod refusal;
 mod reporting;
 mod request;
+mod resubmit;
 mod save;
 
 pub use check::{ReportChecks, warn_of_extension};

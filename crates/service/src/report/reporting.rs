@@ -189,7 +189,14 @@ impl Reporting {
     pub async fn submit<T>(&self, worker: &Principal, report: Report<'_, T>) -> ApiResult<(Position, T)> {
         self.shards().check_running()?;
         self.check_queue(worker, &report.subject).await?;
-        let tenant = &worker.tenant;
+        self.submit_permitted(&worker.tenant, report).await
+    }
+
+    pub(super) async fn submit_permitted<T>(
+        &self,
+        tenant: &Arc<str>,
+        report: Report<'_, T>,
+    ) -> ApiResult<(Position, T)> {
         let has_files = report.has_files();
         let Report { proposal, subject, artifacts, .. } = report;
         let applied = match proposal {

@@ -309,8 +309,18 @@ impl World<'_> {
         let count = 1 + self.rng.below(4) as u16;
         let instance = if self.chance(20) { ["a", "b", "c"][self.rng.below(3) as usize] } else { "" };
         let (worker, records_instances) = (&worker(client), false);
-        let claim =
-            Claim { tenant, worker, instance, records_instances, commands, order, count, lease, bytes_max: None };
+        let claim = Claim {
+            tenant,
+            worker,
+            instance,
+            records_instances,
+            commands,
+            order,
+            count,
+            free_slots: None,
+            lease,
+            bytes_max: None,
+        };
         write(shard, &Op::Claim(claim))
     }
 

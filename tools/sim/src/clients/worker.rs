@@ -4,10 +4,11 @@ use std::rc::Rc;
 
 use base::{Millis, ShardId};
 use history::record::{Line, Work};
+use queue::failure::Failure;
 use queue::id::shard_of;
 use queue::op::{Claim, ClaimOrder, End};
 use queue::outcome::Grant;
-use queue::{Op, Outcome};
+use queue::{Op, Outcome, Payload};
 
 use crate::clients::state::{Action, ActionKind, Client, Requester, Style};
 use crate::random::happens;
@@ -75,6 +76,7 @@ fn claim(world: &mut World, by: Requester, style: Style) {
         worker,
         instance: "",
         records_instances: false,
+        free_slots: by.number.is_multiple_of(5).then_some(1),
         commands,
         order,
         count,
@@ -97,6 +99,13 @@ fn report(world: &mut World, by: Requester, style: Style, action: &Action) {
     let op = match action.kind {
         ActionKind::Complete => lease.end(End::complete(result, &remark)),
         ActionKind::Fail => lease.end(End::fail(rng.one_in(2).then_some(result), &remark)),
+        ActionKind::Nack
+            if by.number.is_multiple_of(7)
+                && let Payload::Resident(payload) = &action.grant.task.payload =>
+        {
+            let (delay, failure) = (Millis(rng.below(2_000)), Failure::plain(&remark));
+            lease.end(End::Resubmit { delay, failure, payload, priority: Some((by.number % 10) as u8) })
+        }
         ActionKind::Nack if rng.one_in(4) => lease.end(End::retry(Millis(rng.below(2_000)), &remark)),
         ActionKind::Nack => lease.end(End::nack(rng.one_in(2).then(|| Millis(rng.below(2_000))), &remark)),
         ActionKind::Release if rng.one_in(2) => lease.end(End::Release { delay: Millis(100 + rng.below(2_000)) }),
@@ -116,6 +125,9 @@ fn report(world: &mut World, by: Requester, style: Style, action: &Action) {
     }
     if matches!(action.kind, ActionKind::Extend(_)) && by.number % 3 == 1 {
         ops.push(Op::Log { lease, offset: by.number.is_multiple_of(2).then_some(3), text: "a line\n" });
+    }
+    if matches!(action.kind, ActionKind::Extend(_)) && by.number % 3 == 2 {
+        ops.push(if by.number.is_multiple_of(2) { Op::Start(lease) } else { Op::Defer(lease) });
     }
     let next = action.clone();
     world.submit(by, action.grant.task.id.shard, &ops, None, move |world, outcomes| {

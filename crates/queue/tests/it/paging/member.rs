@@ -114,6 +114,7 @@ pub(super) fn claim(count: u16) -> Claim<'static> {
         worker: "w1",
         instance: "",
         records_instances: false,
+        free_slots: None,
         commands: Vec::new(),
         order: ClaimOrder::Fair,
         count,

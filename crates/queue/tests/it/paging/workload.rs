@@ -169,7 +169,15 @@ impl Workload {
             _ => (vec!["print", "mail"], self.pick(&[ClaimOrder::Request, ClaimOrder::Priority, ClaimOrder::Fair])),
         };
         let (lease, bytes_max) = (Some(Millis(self.pick(&[1_000, 4_000]))), self.maybe(8, &[3_000]));
-        encoded(&Op::Claim(Claim { tenant, commands, order, lease, bytes_max, ..claim(self.pick(&[1, 1, 2, 4, 12])) }))
+        encoded(&Op::Claim(Claim {
+            tenant,
+            commands,
+            order,
+            lease,
+            bytes_max,
+            free_slots: self.pick(&[None, None, Some(1)]),
+            ..claim(self.pick(&[1, 1, 2, 4, 12]))
+        }))
     }
 
     fn report(&mut self) -> Option<Vec<u8>> {
@@ -178,7 +186,7 @@ impl Workload {
         let Grant { task, token, .. } = self.grants[place].clone();
         let credential = self.pick(&[Credential::Token(token), Credential::Worker("w1")]);
         let lease = LeaseRef { tenant: &task.tenant, task: task.id.key, credential };
-        Some(encoded(&match self.rng.below(11) {
+        Some(encoded(&match self.rng.below(13) {
             0 => Op::Extend { lease, length: Some(Millis(2_000)) },
             1 => Op::Progress { lease, length: Some(Millis(2_000)), percent: 40, text: "page 4" },
             2 => Op::Save { lease, values: vec![("expiresAt", "4")] },
@@ -186,6 +194,16 @@ impl Workload {
             4 => lease.end(End::Release { delay: self.delay() }),
             5 => lease.end(End::fail(None, "no")),
             6 | 7 => lease.end(End::complete(b"{}", "")),
+            11 => self.pick(&[Op::Start as fn(_) -> _, Op::Defer])(lease),
+            12 => {
+                let (delay, failure) = (self.delay(), queue::failure::Failure::plain("again"));
+                lease.end(End::Resubmit {
+                    delay,
+                    failure,
+                    payload: b"[\"again\"]",
+                    priority: self.pick(&[None, Some(3)]),
+                })
+            }
             _ => lease.end(End::retry(self.delay(), "busy")),
         }))
     }

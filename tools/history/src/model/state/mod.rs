@@ -188,6 +188,7 @@ pub(crate) enum Stage<'a> {
         deadline: u64,
         /// Extensions do not move the deadline beyond this time.
         latest: u64,
+        is_prefetched: bool,
     },
     Ended {
         state: State,
