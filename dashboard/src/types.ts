@@ -636,6 +636,8 @@ export interface components {
       command?: string | null;
       /** @description Names of queues. If absent or empty, all queues that the token allows. */
       commands?: string[] | null;
+      /** @description Number of tasks that the worker starts at once. The others are prefetched, until it reports their start. A task is not prefetched if a limit counts its lease. With this field, `attemptTimeoutSeconds` of each task includes the time limit of its queue. */
+      freeSlots?: number | null;
       /** @description Name of the process, if several have the same token. `maxConsumers` counts it. */
       instance?: string | null;
       /** @description Duration of the lease, held within `queue.lease.min` and `queue.lease.max`. 0 or less: the default. */
@@ -656,6 +658,8 @@ export interface components {
       commands?: string[] | null;
       /** @description Maximum number of tasks. */
       count: number;
+      /** @description Number of tasks that the worker starts at once. The others are prefetched, until it reports their start. A task is not prefetched if a limit counts its lease. With this field, `attemptTimeoutSeconds` of each task includes the time limit of its queue. */
+      freeSlots?: number | null;
       /** @description Name of the process, if several have the same token. `maxConsumers` counts it. */
       instance?: string | null;
       /** @description Duration of the lease, held within `queue.lease.min` and `queue.lease.max`. 0 or less: the default. */
@@ -2762,6 +2766,23 @@ export interface components {
       /** @description Always true. */
       ok: boolean;
     };
+    /** @description A failed attempt, and the payload of the next one. `maxAttempts` increases by one, and the saved state is cleared. */
+    Resubmit: {
+      /** @description Delay until the next attempt. */
+      delaySeconds?: number | null;
+      /** @description Stack trace of the exception. The server cuts the middle of a long one. */
+      errorStack?: string | null;
+      /** @description Class of the exception that ended the attempt. The task keeps 256 bytes. */
+      errorType?: string | null;
+      /** @description Lease token. */
+      leaseToken: string;
+      /** @description Any JSON value except `null`. */
+      payload: unknown;
+      /** @description The new priority. 9 is claimed first. */
+      priority?: number | null;
+      /** @description Reason of the failure. */
+      reason?: string | null;
+    };
     /** @description The result of a task. */
     Result: {
       /** @description Files of the result. */
@@ -3072,6 +3093,13 @@ export interface components {
     SsoStart: {
       /** @description Whether the identity provider must ask for an account, even if the user is signed in there. */
       askForAccount?: boolean | null;
+    };
+    /** @description Whether the function of a claimed task runs. */
+    Start: {
+      /** @description Lease token. */
+      leaseToken?: string | null;
+      /** @description `true`, the default: the attempt counts, and its time limit begins now. `false`: the task is prefetched. Its time limit does not run, and the expiry of its lease uses no attempt. */
+      started?: boolean | null;
     };
     /** @description The status of every member by its name, as the member itself reports it. */
     StatusOfAll: {
@@ -4196,6 +4224,7 @@ export type Reloaded = components["schemas"]["Reloaded"];
 export type Renew = components["schemas"]["Renew"];
 export type ReplaceRequest = components["schemas"]["ReplaceRequest"];
 export type Restored = components["schemas"]["Restored"];
+export type Resubmit = components["schemas"]["Resubmit"];
 export type Result = components["schemas"]["Result"];
 export type ResultItem = components["schemas"]["ResultItem"];
 export type ResultRecord = components["schemas"]["ResultRecord"];
@@ -4219,6 +4248,7 @@ export type SsoOffer = components["schemas"]["SsoOffer"];
 export type SsoRedirect = components["schemas"]["SsoRedirect"];
 export type SsoSession = components["schemas"]["SsoSession"];
 export type SsoStart = components["schemas"]["SsoStart"];
+export type Start = components["schemas"]["Start"];
 export type StatusOfAll = components["schemas"]["StatusOfAll"];
 export type StepDownRequest = components["schemas"]["StepDownRequest"];
 export type StorageQuota = components["schemas"]["StorageQuota"];

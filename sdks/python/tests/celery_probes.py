@@ -10,8 +10,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from celery import Celery
+from celery import Celery, Task
 from celery.exceptions import Reject
+from celery.signals import task_received
+from celery.worker.request import Request
 
 app = Celery("celery_probes", set_as_current=False)
 app.conf.update(json.loads(os.environ.get("PROBE_SETTINGS", "{}")))
@@ -93,3 +95,74 @@ def compute(name: str) -> str:
 def crash() -> None:
     record("crash")
     os.kill(os.getpid(), signal.SIGKILL)
+
+
+@app.task(name="mail", bind=True, autoretry_for=(ConnectionError,), max_retries=4, default_retry_delay=0)
+def mail(self: Any, name: str, failures: int) -> bool:
+    """Fails until it has been retried often enough, or the test has mended the cause."""
+    if self.request.retries < failures and not Path("released").exists():
+        raise ConnectionError("no route")
+    record(name)
+    return bool(self.request.delivery_info["redelivered"])
+
+
+@app.task(name="again", bind=True)
+def again(self: Any, value: object, **options: Any) -> object:
+    """Retries once, with the given options."""
+    if not self.request.retries:
+        self.retry(**{"countdown": 0, **options})
+    return value
+
+
+@app.task(name="on_error")
+def on_error(request: Any, error: BaseException, _: object) -> None:
+    record(f"{request.id}:{type(error).__name__}")
+
+
+@app.task(name="rest", acks_late=True)
+def rest(name: str, seconds: float) -> float:
+    """Returns the time of its start."""
+    begun = time.time()
+    record(name)
+    time.sleep(seconds)
+    return begun
+
+
+@app.task(name="paced", rate_limit="30/m", acks_late=True)
+def paced(name: str) -> None:
+    record(name)
+
+
+@app.task(name="kill_worker", acks_late=True)
+def kill_worker() -> None:
+    record("kill_worker")
+    os.killpg(0, signal.SIGKILL)
+
+
+@app.task(name="crash_once", bind=True, retry_on_worker_lost=True, default_retry_delay=0)
+def crash_once(self: Any) -> int:
+    if not self.request.retries:
+        os.kill(os.getpid(), signal.SIGKILL)
+    return int(self.request.retries)
+
+
+class InPairs(Task):
+    """Runs two calls together with a strategy of its own, as celery-batches does."""
+
+    def start_strategy(self, app: Any, consumer: Any, **_: Any) -> Any:
+        waiting: list[Request] = []
+
+        def receive(message: Any, _body: Any, ack: Any, reject: Any, *_: Any) -> None:
+            waiting.append(Request(message, on_ack=ack, on_reject=reject, app=app, task=self))
+            task_received.send(sender=consumer, request=waiting[-1])
+            if len(waiting) == 2:
+                record("+".join(request.args[0] for request in waiting))
+                while waiting:
+                    waiting.pop().acknowledge()
+
+        return receive
+
+
+@app.task(name="pair", base=InPairs)
+def pair(_: str) -> None:
+    pass

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
@@ -17,87 +15,16 @@ from uuid import uuid4
 
 import pytest
 from celery import Celery, chain, chord, group
-from celery.exceptions import ChordError, NotRegistered, TaskRevokedError
-from harness import IS_TIMED, LONGEST, PASS, Run, Server, until
+from celery.exceptions import ChordError, NotRegistered, TaskRevokedError, WorkerLostError
+from celery_site import LEASE, TESTS, Site, program
+from harness import LONGEST, PASS, Run, Server, until
 from kombu.exceptions import OperationalError
 
-from codeq import Codeq, Task
 from codeq.celery.outcomes import RESULT_MAX
 from codeq.celery.scheduled import REPLY_BYTES_MAX
 from codeq.convert import dump
 
-TESTS = Path(__file__).parent
 SUCCESSOR = "Codeq-Successor-Of"
-LEASE = 3 if IS_TIMED else 12
-"""Length in seconds of leases that a test outlasts. A worker keeps them through a stall of half that time."""
-
-
-class Site:
-    """The application `celery_probes` with a queue and a folder of its own."""
-
-    def __init__(self, servers: list[Server], folder: Path, **settings: object) -> None:
-        """`settings` are further settings of Celery."""
-        url = ";".join(server.url.replace("http", "codeq") for server in servers)
-        self.queue, self.folder = f"celery.{uuid4().hex}", folder
-        self.settings: dict[str, object] = {"broker_transport": "codeq.celery:Transport", "broker_url": url, "result_backend": url}
-        self.settings |= {
-            "task_default_queue": self.queue,
-            "control_exchange": self.queue,
-            "worker_proc_alive_timeout": LONGEST,
-            **settings,
-        }
-        self.celery = Celery(set_as_current=False)
-        self.celery.conf.update(self.settings)
-        self.codeq = Codeq([server.url for server in servers])
-
-    def call(self, name: str, *arguments: object, **options: object) -> Any:
-        return self.celery.signature(name, arguments, **options)
-
-    @contextmanager
-    def worker(self, *flags: str) -> Iterator[subprocess.Popen[bytes]]:
-        environment = {"PROBE_SETTINGS": json.dumps(self.settings), "PYTHONPATH": str(TESTS), "C_FORCE_ROOT": "1"}
-        with program(["-m", "celery", "-A", "celery_probes", "worker", *flags], self.folder, environment) as process:
-            yield process
-
-    def runs(self) -> list[str]:
-        path = self.folder / "runs"
-        return sorted(path.read_text().split()) if path.exists() else []
-
-    def release(self) -> None:
-        (self.folder / "released").touch()
-
-    def tasks(self, result: Any) -> list[Task]:
-        """Returns the tasks of a call, one for each retry."""
-        found = self.codeq.find(queue=self.queue, labels={"celery.id": result.id}, order="created")
-        return [self.codeq.get(task.id) for task in found]
-
-    def ended(self, result: Any) -> Task:
-        return self.codeq.wait(self.tasks(result)[0].id, LONGEST)
-
-    def outlast_lease(self, lease: float) -> None:
-        """Waits until the lease of a task that is claimed now and never extended has expired."""
-        queue = f"{self.queue}.clock"
-        task = self.codeq.create(queue, {}, max_attempts=1)
-        self.codeq.request("POST", "/v1/codeq/tasks/claim", {"commands": [queue], "leaseSeconds": lease})
-        assert self.codeq.wait(task.id, LONGEST).state == "DEAD"
-
-
-@contextmanager
-def program(arguments: list[str], folder: Path, environment: dict[str, str]) -> Iterator[subprocess.Popen[bytes]]:
-    """Runs Python with its output in the file `log`, and kills it with its children after the block."""
-    command = [sys.executable, *arguments]
-    # The variable can select another version of Celery.
-    environment["PYTHONPATH"] += os.pathsep + os.environ.get("PYTHONPATH", "")
-    with (
-        (folder / "log").open("ab") as log,
-        subprocess.Popen(command, cwd=folder, env=environment, stdout=log, stderr=log, start_new_session=True) as process,
-    ):
-        try:
-            yield process
-        finally:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            sys.stdout.write((folder / "log").read_text())
 
 
 @pytest.fixture(scope="module")
@@ -144,11 +71,7 @@ def test_a_completion_needs_no_spare_space(site: Site) -> None:
     assert RESULT_MAX / 2 < len(dump(shown)) <= RESULT_MAX
 
 
-def test_a_retry_is_a_new_task(site: Site) -> None:
-    result = site.call("flaky").delay()
-    assert result.get(LONGEST) == 1
-    first = site.ended(result)
-    assert (first.state, first.error_type, len(site.tasks(result))) == ("FAILED", "ConnectionError", 2)
+def test_a_returned_task_is_redelivered(site: Site) -> None:
     assert site.call("bounce").delay().get(LONGEST) == "again"
 
 
@@ -248,7 +171,7 @@ def test_remote_control_and_events(site: Site) -> None:
         result.revoke(terminate=True)
         next(_ for _ in events if state.tasks[result.id].state == "REVOKED")
         events.close()
-    assert site.ended(result).state != "COMPLETED"
+    assert site.ended(result).state == "CANCELLED"
     assert not [each for each in site.codeq.queues.list() if "pidbox" in each.name or "celeryev" in each.name]
 
 
@@ -343,8 +266,8 @@ def test_a_successor_names_the_lease_of_its_predecessor(servers: Run, tmp_path: 
             leases = {
                 json.loads(call.body)["payload"]["task"]: lease for call in creations if (lease := call.headers.get(SUCCESSOR))
             }
-            assert (sorted(leases), sum(SUCCESSOR in call.headers for call in creations)) == (["echo", "extend", "flaky"], 3)
-            assert leases["flaky"].split()[0] == site.tasks(results[0])[0].id
+            assert (sorted(leases), sum(SUCCESSOR in call.headers for call in creations)) == (["echo", "extend"], 2)
+            assert leases["extend"].split()[0] == site.tasks(results[1].parent)[0].id
             named = [lease.split() for lease in leases.values()]
             reports = [dump({"taskId": task, "leaseToken": token})[:-1] for task, token in named]
             until(lambda: all(any(report in call.body for call in proxy.calls) for report in reports), "the leases end")
@@ -386,8 +309,11 @@ def test_a_lost_worker_repeats_only_late_acknowledgements(server: Server, tmp_pa
         lost = site.ended(early)
         assert "the worker was lost" in (lost.error or "")
         assert site.runs() == ["hold", "hold_late", "hold_late", "note"]
+        with pytest.raises(WorkerLostError):
+            early.get(LONGEST)
         site.codeq.redrive(lost.id)
-        assert early.get(LONGEST) == "hold"
+        assert site.ended(early).state == "COMPLETED"
+        assert site.celery.AsyncResult(early.id).get(LONGEST) == "hold"
         [name] = [each.name for info in site.codeq.workers() for each in info.instances if each.name.endswith(f":{worker.pid}")]
         site.codeq.drain_worker(name)
         assert worker.wait(LONGEST) == 0

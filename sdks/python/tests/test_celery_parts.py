@@ -18,24 +18,25 @@ from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
-from celery import Celery, chord
+from celery import Celery, chord, group
 from celery.app.task import Context
 from celery.app.trace import build_tracer
-from celery.exceptions import ImproperlyConfigured
+from celery.exceptions import ImproperlyConfigured, TaskRevokedError
 from celery.exceptions import TimeoutError as ResultTimeout
 from harness import LONGEST, PASS, Run, Server, expect_timely, problem, until
 from kombu import Connection, Exchange, Queue
-from kombu.exceptions import OperationalError
+from kombu.exceptions import ChannelError, OperationalError
 
 from codeq import Codeq, Refused, Unavailable
 from codeq.calls import Answer, Attempt, Missed
 from codeq.celery import packing
 from codeq.celery.backend import CALLBACK_PAUSE, CHORD_LIFETIME_MIN
-from codeq.celery.messages import LABEL_MAX
+from codeq.celery.lookup import body_of
+from codeq.celery.messages import LABEL_MAX, label_of
 from codeq.celery.order import STRATEGIES
 from codeq.celery.repeats import ANSWER_MAX
-from codeq.celery.revoking import LONG_AGO, SEARCHES_MAX
-from codeq.celery.settings import Settings
+from codeq.celery.revoking import LONG_AGO
+from codeq.celery.settings import Settings, warn_of_no_effect
 from codeq.celery.values import KEY_MAX, KEYS_MAX, Stored, Values
 from codeq.http.client import Http
 from codeq.worker.claims import CLAIM_MAX, QUEUES_MAX
@@ -145,7 +146,7 @@ def test_each_queue_gets_a_broadcast_once(celery: Any, app: Codeq, queue: str, c
 
 
 def test_revoked_tasks_end_without_a_worker(celery: Any, app: Codeq, queue: str) -> None:
-    kept, single, *many = (celery.send_task("a", countdown=3600) for _ in range(SEARCHES_MAX + 3))
+    kept, single, *many = (celery.send_task("a", countdown=3600) for _ in range(7))
     stamped = celery.signature("a").stamp(order="7").delay()
     foreign = celery.AsyncResult(app.create(queue, {"task": "a"}).id)
     body = chord([celery.signature("a", compression="zlib")], celery.signature("body")).delay()
@@ -225,6 +226,58 @@ def test_settings(servers: Run, server: Server) -> None:
             Connection(closed, transport=TRANSPORT).ensure_connection(max_retries=0)
         with Connection(f"{closed};{url_of(server)}", transport=TRANSPORT).clone() as connection:
             assert connection.ensure_connection(max_retries=0).connected
+
+
+def test_the_options_of_redis_are_named_once(server: Server, caplog: pytest.LogCaptureFixture) -> None:
+    warn_of_no_effect.cache_clear()
+    options = {"global_keyprefix": "shop:", "priority_steps": [0, 9], "max_retries": 1, "lease": 5}
+    for _ in range(2):
+        with Celery(broker=url_of(server), backend=url_of(server), set_as_current=False) as celery:
+            celery.conf.update(broker_transport_options=options, redis_max_connections=3)
+            celery.send_task("a").forget()
+    assert sorted(message.split(" has no effect")[0] for message in caplog.messages) == [
+        "the setting redis_max_connections",
+        "the transport option global_keyprefix",
+        "the transport option priority_steps",
+    ]
+
+
+def test_a_passive_declaration_finds_only_queues_that_exist(celery: Any, queue: str) -> None:
+    with celery.connection() as connection:
+        with pytest.raises(ChannelError, match="NOT_FOUND"):
+            connection.default_channel.queue_declare(queue, passive=True)
+        assert connection.SimpleQueue(f"{queue}.declared").qsize() == 0
+        celery.send_task("a")
+        assert connection.default_channel.queue_declare(queue, passive=True).message_count == 1
+
+
+@pytest.mark.parametrize("task_id", ["short", 'a"b\\c', "ä" * 200])
+def test_a_call_is_found_without_reading_the_backlog(celery: Any, app: Codeq, queue: str, task_id: str) -> None:
+    app.create_many(queue, [{"task": "a"}] * 300, labels={"celery.id": "other"})
+    result = celery.send_task("a", task_id=task_id)
+    scanned: list[int] = []
+    [task] = app.find(labels={"celery.id": label_of(task_id)}, on_progress=scanned.append)
+    result.revoke()
+    [ended] = app.find(labels={"celery.id": label_of(task_id)}, on_progress=scanned.append)
+    assert (ended.id, ended.state, scanned) == (task.id, "CANCELLED", [1, 1])
+
+
+def test_a_caller_sees_an_end_without_a_worker(celery: Any, app: Codeq, queue: str) -> None:
+    waited, polled, again = (celery.send_task("a") for _ in range(3))
+    for task in list(app.find(queue=queue)):
+        app.cancel(task.id, "not needed")
+    with pytest.raises(TaskRevokedError, match="not needed"):
+        waited.get(LONGEST)
+    assert (polled.state, celery.send_task("a", task_id=again.id).state) == ("REVOKED", "PENDING")
+
+
+@pytest.mark.parametrize(("count", "kind"), [(3_000, "application/x-gzip"), (20_000, "application/x-bz2")])
+def test_a_large_workflow_is_compressed(celery: Any, app: Codeq, queue: str, count: int, kind: str) -> None:
+    parts = group([celery.signature("part", [number]) for number in range(count)], app=celery)
+    (celery.signature("first") | parts | celery.signature("last")).delay()
+    [task] = app.find(queue=queue, with_data=True)
+    assert (task.payload["task"], task.payload["headers"]["compression"]) == ("first", kind)
+    assert json.dumps(body_of(celery, task)).count('"part"') == count
 
 
 def test_tokens(servers: Run, queue: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
@@ -346,11 +399,11 @@ class Header:
     def apply(self) -> None:
         self.backend.set_chord_size("g", 2)
 
-    def end(self, *results: str) -> None:
+    def end(self, *results: str, state: str = "SUCCESS") -> None:
         """Ends a task for each result. The first letter of a result names its task."""
         for result in results:
             request = Context(id=result[0], group="g", group_index=ord(result[0]), chord=dict(self._body))
-            self.backend.on_chord_part_return(request, "SUCCESS", result)
+            self.backend.on_chord_part_return(request, state, result if state == "SUCCESS" else ValueError(result))
 
     def bodies(self) -> list[list[str]]:
         """Returns the argument of each body that has been started."""
@@ -431,8 +484,8 @@ def test_a_chord_ends_if_its_worker_dies_before_closing_it(header: Header, monke
     before(monkeypatch, "remove", sys.exit)
     with pytest.raises(SystemExit):
         header.end("a1", "b1")
-    header.end("b1")
-    assert (header.bodies(), header.members()) == ([["a1", "b1"]] * 2, [])
+    header.end("b2")
+    assert (header.bodies(), header.members()) == ([["a1", "b1"]], [])
 
 
 def test_a_failed_cleanup_fails_neither_the_task_nor_the_chord(
@@ -442,6 +495,37 @@ def test_a_failed_cleanup_fails_neither_the_task_nor_the_chord(
     header.end("a1", "b1", "a1")
     assert (header.bodies(), header.result.state) == ([["a1", "b1"]], "PENDING")
     assert "cannot delete the values of the ended chord g" in caplog.text
+
+
+def test_a_failed_chord_waits_a_week_for_redrives(servers: Run, queue: str, caplog: pytest.LogCaptureFixture) -> None:
+    with servers.scene("redrives"):
+        server = servers.test_server()
+        header = Header(server, queue)
+        header.backend.set_chord_size("g", 3)
+        header.end("b0", "c0", state="FAILURE")
+        header.end("a1", "a1")
+        server.advance(7 * 86_400_000)
+        header.end("b1")
+        header.end("c0", state="FAILURE")
+        assert (header.bodies(), caplog.text.count("the chord g has failed")) == ([], 1)
+        header.end("c1")
+        assert (header.bodies(), header.members()) == ([["a1", "b1", "c1"]], [])
+
+
+def test_a_redrive_ends_while_its_chord_fails(header: Header, monkeypatch: pytest.MonkeyPatch) -> None:
+    header.end("a0", state="FAILURE")
+    before(monkeypatch, "remove", lambda: header.end("a1"))
+    header.end("b1")
+    assert (header.bodies(), header.members()) == ([["a1", "b1"]], [])
+
+
+def test_a_failed_chord_is_applied_again(header: Header) -> None:
+    header.end("a0", state="FAILURE")
+    header.end("b1")
+    header.backend.apply_chord(("g", []), None)
+    header.apply()
+    header.end("a2", "b2")
+    assert header.bodies() == [["a2", "b2"]]
 
 
 @pytest.mark.parametrize("later", ["b", "bc"])
@@ -481,7 +565,7 @@ def test_a_worker_stores_its_result_after_an_outage(servers: Run) -> None:
         ("chord", "no_leader", "SUCCESS"),
         ("retry", "no_leader", "RETRY"),
         ("call", "no_leader", "FAILURE"),
-        ("chain", "no_space", "FAILURE"),
+        ("call", "no_space", "FAILURE"),
     ],
 )
 @pytest.mark.filterwarnings("ignore:Exception raised outside body")
@@ -491,7 +575,7 @@ def test_a_workflow_outlasts_an_outage(celery: Any, monkeypatch: pytest.MonkeyPa
     original, creations, task_id = Http.send, [], uuid4().hex
 
     def send(http: Http, attempt: Attempt) -> Answer | Missed:
-        if attempt.request.path.startswith("/v1/codeq/tasks?"):
+        if attempt.request.path.startswith("/v1/codeq/tasks?") and attempt.request.body:
             creations.append(attempt.request.body)
             if len(creations) < 3:
                 return refusal

@@ -68,6 +68,16 @@ const EXCEPTIONS: &[Exception] = &[
     of("0.5.0", "It expects a refusal that has broken programs of 0.4.0. The SDK warns, unless it is `strict`.", &[
         ("sdks/python/tests/test_versions.py", Skip(&["test_a_record_is_not_replaced_by_its_defaults"])),
     ]),
+    of("0.5.0", CELERY_STATES, SEPARATE_STATES),
+    of("0.4.0", CELERY_STATES, SEPARATE_STATES),
+    of("0.5.0", "They expect the body of a chord twice, and a chain that a full server fails.", &[
+        ("sdks/python/tests/test_celery_parts.py", Replace(r#"([["a1", "b1"]] * 2, [])"#, r#"([["a1", "b1"]], [])"#)),
+        ("sdks/python/tests/test_celery_parts.py", Replace(r#"("chain", "no_space", "FAILURE"),"#, "")),
+    ]),
+    of("0.5.0", "They use a private name, and take the search for a call for a creation.", &[
+        ("sdks/python/tests/test_celery_parts.py", Replace("LONG_AGO, SEARCHES_MAX", "LONG_AGO\nSEARCHES_MAX = 4")),
+        ("sdks/python/tests/test_celery_parts.py", Replace(r#"/tasks?"):"#, r#"/tasks?redirect"):"#)),
+    ]),
     quoted_warning("0.5.0"),
     quoted_warning("0.4.0"),
     of("0.4.0", "They expect refusals that have broken programs of 0.3.0. Python refuses only if it is `strict`.", &[
@@ -208,6 +218,19 @@ const EXCEPTIONS: &[Exception] = &[
             "{ signal, progress }) => { void progress(1); await sleep(ms,",
         )),
     ]),
+];
+
+const CELERY_STATES: &str =
+    "They expect a failed task for a Celery retry, and that the caller of a lost task still waits.";
+const SEPARATE_STATES: &[(&str, Change)] = &[
+    ("sdks/python/tests/test_celery.py", Skip(&["test_a_retry_is_a_new_task"])),
+    (
+        "sdks/python/tests/test_celery.py",
+        Replace(
+            r#"assert early.get(LONGEST) == "hold""#,
+            r#"assert site.ended(early) and early.get(LONGEST) == "hold""#,
+        ),
+    ),
 ];
 
 const MEMORY_CLUSTER: Change =

@@ -64,7 +64,7 @@ pub(super) const SDKS: &[Sdk] = &[
         name: "python",
         title: "Python",
         folder: "sdks/python",
-        needs: &[PYTHON],
+        needs: &[PYTHON, ("redis-server --version", "redis-server")],
         language: "python",
         programs: &[("sdks/python/README.md", "mail.py"), (GUIDES[0], "producer.py"), (GUIDES[1], "worker.py")],
         steps: &[
@@ -100,7 +100,7 @@ pub(super) const SDKS: &[Sdk] = &[
             (
                 "celery",
                 "cd \"$SDK\"; PYTHONPATH=$OLDPWD/oldest \"$OLDPWD/venv/bin/pytest\" tests/test_celery*.py \
-                    -k 'not leases and not lost_worker and not leader'",
+                    -k 'not leases and not lost_worker and not leader and not time_limit and not canvases'",
             ),
             // Django's tasks need Python 3.12.
             (

@@ -181,7 +181,12 @@ pub(super) const PYTHON: Released = Released {
             release/sdks/python",
         subject: "env PYTHONPATH=packages python3 release/sdks/python/conformance.py",
         tests: r#"export PYTHONPATH=$PWD/packages CHECKOUT=$PWD/release; tools=$PWD/../python; cd release/sdks/python
-            "$tools/venv/bin/pytest"; PYTHONPATH=$PWD/src "$tools/django/bin/pytest" tests/test_django*.py"#,
+            "$tools/venv/bin/pytest"; PYTHONPATH=$PWD/src "$tools/django/bin/pytest" tests/test_django*.py
+            if [ -e src/codeq/celery/values.py ]; then # From 0.5.0 on, Celery's processes can be mixed.
+                mixed=("$tools/venv/bin/pytest" "$SDK/tests/test_celery_canvases.py" -k same_results)
+                CODEQ_OTHER_SDK=$SDK/src "${mixed[@]}"
+                CODEQ_OTHER_SDK=$PYTHONPATH PYTHONPATH= "${mixed[@]}"
+            fi"#,
     },
     surface: Some("../python/venv/bin/python \"$SDK/surface.py\" release/sdks/python/src"),
 };

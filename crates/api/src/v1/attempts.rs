@@ -20,7 +20,7 @@ json_object! {
 }
 
 json_object! {
-    /// A failed attempt, and the payload of the next one. `maxAttempts` increases by one, and the saved state is cleared.
+    /// A failed attempt, and the payload of the next one. `maxAttempts` increases by one. The saved state is cleared.
     #[schemars(rename = "Resubmit")]
     pub struct ResubmitBody<'a> {
         /// Lease token.

@@ -1,4 +1,5 @@
-//! `POST /tasks/{id}/heartbeat`, `/start`, `/save`, `/abandon`, `/nack` and `/resubmit`, and `POST /tasks/batch/heartbeat`.
+//! `POST /tasks/{id}/heartbeat`, `/start`, `/save`, `/abandon`, `/nack` and `/resubmit`, and
+//! `POST /tasks/batch/heartbeat`.
 
 use api::ApiResult;
 use api::v1::limits::BATCH_ITEMS_MAX;

@@ -25,7 +25,7 @@ use crate::types::spread::Mirror;
 use crate::types::subscriptions::SubscriptionOp;
 use crate::types::values::{DeleteValues, PutValue};
 
-// The kinds 1 and 19 are creations, and 2, 20, 27 and 84 claims. The kinds 4 to 7, 32, 33, 35, 36 and 83 end an attempt.
+// The kinds 1 and 19 are creations, and 2, 20, 27 and 84 claims. Kinds 4 to 7, 32, 33, 35, 36 and 83 end an attempt.
 const EXTEND: u8 = 3;
 const CANCEL: u8 = 8;
 const REDRIVE: u8 = 9;

@@ -153,8 +153,8 @@ impl TaskStore {
         self.wait(slot, due);
     }
 
-    /// Returns a prefetched task whose lease has expired. Its error keeps it from being prefetched again, because it may
-    /// have started and killed its worker before that could report the start.
+    /// Returns a prefetched task whose lease has expired. Its error keeps it from being prefetched again, because it
+    /// may have started and killed its worker before that could report the start.
     pub(super) fn give_back_expired(&mut self, slot: Slot) {
         let task = self.tasks.get(slot);
         let worker = task.lease().map(|lease| lease.worker.clone()).unwrap_or_default();

@@ -347,7 +347,7 @@ pub struct Claim<'a> {
     /// is `Done` if it has found a task.
     pub count: u16,
     /// The number of tasks that the worker starts at once. The others are *prefetched*: until [`Op::Start`], their time
-    /// limits do not run, and the end of their leases uses no attempt. The claim stops at a task that needs a free slot.
+    /// limits do not run, and the end of their leases uses no attempt. The claim stops at a task that needs a slot.
     pub free_slots: Option<u16>,
     /// The length of the leases. `None` uses the default.
     pub lease: Option<Millis>,

@@ -120,6 +120,8 @@ class Claimant:
     """The value of the header `Codeq-Worker`."""
     order: str = "priority"
     """How the server chooses between queues: by the priority and the age of their tasks, or with `request` as listed."""
+    free_slots: int | None = None
+    """The number of tasks that start at once, if the worker prefetches others."""
 
 
 def claim(
@@ -130,6 +132,8 @@ def claim(
     members |= {"leaseSeconds": claimant.lease, "instance": claimant.instance}
     if len(queues) > 1:
         members["order"] = claimant.order
+    if claimant.free_slots is not None:
+        members["freeSlots"] = claimant.free_slots
     headers = {"User-Agent": f"{USER_AGENT} slots/{claimant.slots}", "Codeq-Worker": claimant.header}
     request = post(
         "tasks/claim/batch",

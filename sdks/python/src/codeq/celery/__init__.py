@@ -3,17 +3,22 @@
     broker_transport = "codeq.celery:Transport"
     broker_url = result_backend = "codeq://localhost:8080"
 
-Reading order: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `holder` (claims and leases), `order`,
-`inbox`, `threads`, `outcomes` (how a Celery task has ended), `broadcasts`, `revoking`,
-`scheduled`, `repeats`, `backend`, `values`, `packing`, `chords`, `legacy`.
+One call is one task. Reading order:
+
+- Publishing: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `publishing`, `repeats`.
+- Running: `holder` (claims and leases), `order`, `inbox`, `threads`, `starts`, `outcomes`, `retries`, `successors`.
+- Ending without a worker: `lookup`, `ends`, `sweeper`, `revoking`.
+- Remote control: `broadcasts`, `scheduled`.
+- Results: `backend`, `values`, `packing`, `chords`, `abandoned`, `legacy`.
 """
 
-from celery.signals import celeryd_after_setup, task_received
+from celery.signals import celeryd_after_setup, task_postrun, task_received
 from kombu.transport import TRANSPORT_ALIASES
 
 from .backend import Backend
 from .identity import note_worker
 from .outcomes import watch
+from .retries import on_postrun
 from .scheduled import extend_command
 from .settings import SCHEMES
 from .transport import Transport
@@ -23,5 +28,6 @@ __all__ = ["Backend", "Transport"]
 # When kombu turns to the next of several URLs, it finds the transport by the scheme.
 TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, "codeq.celery:Transport"))
 task_received.connect(watch)
+task_postrun.connect(on_postrun)
 celeryd_after_setup.connect(note_worker)
 extend_command()

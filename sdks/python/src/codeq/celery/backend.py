@@ -2,39 +2,47 @@
 
 from __future__ import annotations
 
-import dataclasses
+import hashlib
 import logging
 import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from contextlib import suppress
 from typing import Any
 from uuid import uuid4
 
 from celery import states
+from celery.app.defaults import NAMESPACES
 from celery.backends.base import KeyValueStoreBackend
 from celery.canvas import maybe_signature
-from celery.exceptions import ChordError
+from celery.exceptions import ChordError, TaskRevokedError
 from celery.exceptions import TimeoutError as ResultTimeout
 from celery.result import GroupResult, allow_join_result
+from kombu.utils.functional import maybe_list
 from kombu.utils.url import maybe_sanitize_url
 from vine import barrier
 
 from ..errors import OutcomeUnknown, Unavailable
+from .abandoned import Step, last_tasks
 from .chords import COMPLETE, Chord, Part
+from .ends import Unrecorded
 from .legacy import Legacy
 from .publishing import caller, nested_group
-from .repeats import OUTAGE_MAX
-from .settings import Settings
+from .settings import Settings, warn_of_no_effect
+from .successors import once
 from .threads import has_greenlets
 from .values import WAIT_MAX, Stored, Value, Values
 
 log = logging.getLogger("codeq")
 
-CHORD_LIFETIME_MIN = 86400.0
-"""Time in seconds that a header may take if `result_expires` is shorter and `result_chord_expires` is not set."""
+CHORD_LIFETIME_MIN = 8 * 86400.0
+"""Time in seconds that a header may take by default, with its redrives. The server keeps a failed task for a day less."""
 CALLBACK_PAUSE = 9
 """How many times its own duration passes before `on_interval` runs again. That of `get` reads each pending task of a header."""
+LOOKUP_EVERY = 1.0
+"""Time in seconds after which a wait checks whether the task of its first call has ended without a state."""
 
 Meta = dict[str, Any]
 """The state of a task with its result, as Celery stores it."""
@@ -52,9 +60,13 @@ class Backend(KeyValueStoreBackend):
         super().__init__(app=app, url=url, **options)
         own = app.conf.result_backend_transport_options or {}
         settings = Settings.read((url or "").split(";"), {**app.conf.broker_transport_options, **own})
-        client = settings.producer()
+        for name, option in NAMESPACES["redis"].items():
+            if name != "__old__" and app.conf.get(f"redis_{name}") != option.default:
+                warn_of_no_effect("setting", f"redis_{name}")
+        client, self._prefix = settings.producer(), settings.results_queue
+        self._unrecorded = Unrecorded(client)
         self._values, self._legacy = Values(client, settings.results_queue), Legacy(client, settings.results_queue)
-        patient = dataclasses.replace(settings, retry_for=max(settings.retry_for, OUTAGE_MAX)).producer()
+        patient = settings.patient_producer()
         self._outcomes = Values(patient, settings.results_queue)
         """The same values, for a worker that has run a task."""
         self._legacy_chords = Legacy(patient, settings.results_queue)
@@ -105,6 +117,15 @@ class Backend(KeyValueStoreBackend):
         values.put(key.decode(), value, self.expires, final=state == states.SUCCESS)
         return result
 
+    def stored_meta(self, task_id: str) -> Meta:
+        """Returns the state that Celery has stored."""
+        meta: Meta = super()._get_task_meta_for(task_id)
+        return meta
+
+    def _get_task_meta_for(self, task_id: str) -> Meta:
+        meta = self.stored_meta(task_id)
+        return meta if meta["status"] in states.READY_STATES else self._unrecorded.meta(str(task_id)) or meta
+
     # Waits
 
     def wait_for_pending(self, result: Any, *, callback: Any = None, propagate: bool = True, **options: Any) -> Any:
@@ -151,6 +172,7 @@ class Backend(KeyValueStoreBackend):
         until, rounds = time.monotonic() + (math.inf if timeout is None else timeout), 0
         pending = dict.fromkeys(task_ids, Stored(None))
         callback_due = wait = 0.0
+        lookup_due = time.monotonic() + LOOKUP_EVERY
         while pending:
             # The server waits for the first key, and the last task tends to end last.
             waiting = list(pending)
@@ -166,6 +188,11 @@ class Backend(KeyValueStoreBackend):
                     if meta["status"] in READY_STATES:
                         del pending[task_id]
                         yield task_id, meta
+            if time.monotonic() >= lookup_due:
+                while pending and (ended := self._unrecorded.meta(str(task_id := next(iter(pending))))):
+                    del pending[task_id]
+                    yield task_id, ended
+                lookup_due = time.monotonic() + LOOKUP_EVERY
             rounds += 1
             if not pending or rounds == max_iterations:
                 return
@@ -181,6 +208,7 @@ class Backend(KeyValueStoreBackend):
     def apply_chord(self, header_result_args: Sequence[Any], body: Any, **_: Any) -> None:
         """Saves the shape of a header that contains groups, because the body gets their results as nested lists."""
         group_id, results = header_result_args[:2]
+        self._chord(group_id, self._values).forget_failure()
         # A header from a generator must not be consumed before its tasks are sent.
         if type(results) in (list, tuple) and any(isinstance(each, GroupResult) for each in results):
             shape = self.encode({"result": self.app.GroupResult(*header_result_args).as_tuple()})
@@ -200,6 +228,33 @@ class Backend(KeyValueStoreBackend):
         """Makes the chord wait for one more task."""
         self._chord(chord_id, self._outcomes).add(Part(result.id))
 
+    def mark_as_failure(  # noqa: PLR0917 - it is Celery's signature
+        self,
+        task_id: str,
+        exc: BaseException,
+        traceback: Any = None,
+        request: Any = None,
+        store_result: bool = True,
+        call_errbacks: bool = True,
+        state: str = states.FAILURE,
+    ) -> None:
+        """Also ends the groups and chords in the rest of a chain."""
+        super().mark_as_failure(task_id, exc, traceback, request, store_result, call_errbacks, state)
+        self._abandon(getattr(request, "chain", None) or (), state, exc, stores=store_result)
+
+    def mark_as_revoked(
+        self, task_id: str, reason: str = "", request: Any = None, store_result: bool = True, state: str = states.REVOKED
+    ) -> None:
+        """Also revokes the rest of a chain, for which callers would wait for ever."""
+        self.mark_as_failure(task_id, TaskRevokedError(reason), None, request, store_result, call_errbacks=False, state=state)
+
+    def _abandon(self, steps: Iterable[Step], state: str, error: BaseException, *, stores: bool = True) -> None:
+        for request in last_tasks(steps):
+            if stores and request.id and self.stored_meta(request.id)["status"] not in states.READY_STATES:
+                self.store_result(request.id, error, state, request=request)
+            if request.chord:
+                self.on_chord_part_return(request, state, error)
+
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         """Records the end of a task of the header. After the last one, starts the body or fails it."""
         if not request.group or not request.id:
@@ -208,22 +263,57 @@ class Backend(KeyValueStoreBackend):
         added = chord.add(Part(request.id, state, request.group_index, self.encode_result(result, state)))
         if added.sum != COMPLETE and not self._legacy_chords.move(chord):
             return
+        is_last = added.is_new
+        # A redrive can end while the failed tasks are deleted.
+        while self._finish_chord(chord, request, is_last=is_last):
+            is_last = False
+
+    def _finish_chord(self, chord: Chord, request: Any, *, is_last: bool) -> bool:
+        """Starts the body of a complete chord, or fails it. Returns whether the chord waits for redrives now."""
+        failed: list[Part] = []
         try:
-            if (parts := chord.parts()) is None:
-                return
-            maybe_signature(request.chord, app=self.app).delay(self._join(request.group, parts))
+            if (parts := chord.parts(is_last=is_last)) is None:
+                return False
+            failed = [part for part in parts if part.state in states.PROPAGATE_STATES]
+            if not failed or not chord.has_failed:
+                results = self._join(request.group, parts, is_repaired=chord.has_failed)
+                with once(f"{self._prefix}/{chord.round}"):
+                    maybe_signature(request.chord, app=self.app).delay(results)
+                failed = []
         except Exception as error:
             log.exception("the chord %s has failed", request.group)
             failure = error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
-            self.chord_error_from_stack(maybe_signature(request.chord, app=self.app), failure)
+            self._fail_chord(maybe_signature(request.chord, app=self.app), failure, chord.called)
         try:
-            chord.close()
+            if not failed:
+                chord.close()
+                return False
+            chord.await_redrives(failed)
         except Exception as error:
             log.warning("cannot delete the values of the ended chord %s; they expire later: %s", request.group, error)
+            return False
+        return True
 
-    def _join(self, group_id: str, parts: list[Part]) -> Any:
+    def _fail_chord(self, body: Any, error: ChordError, called: AbstractSet[str]) -> None:
+        """Calls the error callbacks that are not yet `called`, and ends the steps after the header."""
+        callbacks = [(_digest(each), each) for each in maybe_list(body.options.get("link_error")) or ()]
+        if called:
+            body = body.clone().set(link_error=[each for digest, each in callbacks if digest not in called])
+        self.chord_error_from_stack(body, error)
+        for group_id in {request.group for request in last_tasks([body]) if request.chord}:
+            for digest in {*called, *dict(callbacks)}:
+                self._chord(group_id, self._outcomes).note_called(digest)
+        self._abandon([body], states.FAILURE, error)
+
+    def _join(self, group_id: str, parts: list[Part], *, is_repaired: bool) -> Any:
         """Returns the argument of the body. Raises if a task has failed."""
         if header := self.restore_group(group_id, cache=False):
+            for part in parts:
+                if part.state in states.PROPAGATE_STATES:  # A step that has never run has no state to join.
+                    raise self.exception_to_python(part.result)
+            if is_repaired:
+                with suppress(KeyError):  # The states of the tasks can have expired since the failure.
+                    return _nested(header, {part.task_id: part.result for part in parts})
             _rename_nested_groups(header)
             with allow_join_result():
                 return header.join_native(timeout=self.app.conf.result_chord_join_timeout)
@@ -246,6 +336,15 @@ class Backend(KeyValueStoreBackend):
             self.expires and max(self.expires, CHORD_LIFETIME_MIN) if own is None else self.prepare_expires(own)
         )
         return lifetime
+
+
+def _digest(callback: Step) -> str:
+    call = callback["task"], [*callback.get("args", ())], callback.get("kwargs")
+    return hashlib.sha256(repr(call).encode()).hexdigest()
+
+
+def _nested(group: Any, results: dict[str, Any]) -> list[Any]:
+    return [_nested(each, results) if isinstance(each, GroupResult) else results[each.id] for each in group.results]
 
 
 def _rename_nested_groups(group: Any) -> None:

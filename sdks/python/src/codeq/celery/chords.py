@@ -4,19 +4,25 @@ A chord is a set at the server, whose members have weights. The size adds `TASK`
 task subtracts `TASK`. So the sum is even until the size has arrived, and only the last task sees `COMPLETE`. A task that runs
 twice is one member and sees its first sum again, so it starts the body if its worker was lost before that.
 
-The last task then deletes the members, because a frozen chord has the same key each time that it is applied.
+The last task then deletes the members, because a frozen chord has the same key each time that it is applied. If the chord
+has failed, it deletes only the failed tasks. The chord then waits for them again, so that their redrives start the body.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, NamedTuple, Protocol
 
 from celery.exceptions import ChordError
 
-from .values import Added, Stored, Value, Values
+from .values import Added, Stored, Value, Values, shortened
 
 TASK, COMPLETE = 2, 1
 SIZE = "size"
+FAILED = "failed"
+"""A member without a weight, in a chord that has failed and waits for redrives."""
+CALLED = "called:"
+"""Begins the name of a member without a weight: an error callback that a chord in the header has already called."""
 SIZE_LIFETIMES = 10
 """How many times longer than the results the size is kept, so that a slow header fails its chord instead of leaving it open."""
 
@@ -28,6 +34,11 @@ class Part(NamedTuple):
     state: str | None = None
     position: int | None = None
     result: Any = None
+
+    @property
+    def name(self) -> str:
+        """The name of its member. A header can contain one frozen signature twice."""
+        return f"{self.position}:{self.task_id}" if self.state else f"added:{self.task_id}"
 
 
 class Codec(Protocol):
@@ -55,12 +66,32 @@ class Chord:
 
     def add(self, part: Part) -> Added:
         """Records a task."""
-        # A header can contain one frozen signature twice.
-        name, weight = (f"{part.position}:{part.task_id}", -TASK) if part.state else (f"added:{part.task_id}", TASK)
-        return self._values.add(self.key, name, weight, self.codec.encode([*part]), self._lifetime)
+        return self._values.add(self.key, part.name, -TASK if part.state else TASK, self.codec.encode([*part]), self._lifetime)
 
-    def parts(self) -> list[Part] | None:
-        """Returns the tasks of a complete chord in the order of the header, or `None` if it is closed."""
+    @property
+    def has_failed(self) -> bool:
+        """Whether the chord had failed before, as `parts` has read it."""
+        return FAILED in self._members
+
+    @property
+    def called(self) -> set[str]:
+        """The arguments of `note_called`, as `parts` has read them."""
+        return {name.removeprefix(CALLED) for name in self._members if name.startswith(CALLED)}
+
+    def note_called(self, callback: str) -> None:
+        """Records the digest of an error callback. Celery links that of a chord to the chords in its header too."""
+        self._values.add(self.key, CALLED + callback, 0, "", self._lifetime)
+
+    @property
+    def round(self) -> str:
+        """Names this application of the chord, as `parts` has read it."""
+        return f"{self.key}/{self._members[SIZE].version}"
+
+    def parts(self, *, is_last: bool) -> list[Part] | None:
+        """Returns the tasks of a complete chord in the order of the header, or `None` if it is closed or waits for redrives.
+
+        `is_last` says that the caller has just completed the chord.
+        """
         # Another run of the last task can close the chord between two pages.
         for _ in range(2):
             self._members = self._values.members(self.key)
@@ -68,6 +99,8 @@ class Chord:
                 return None
             if sum(each.weight for each in self._members.values()) <= COMPLETE:
                 break
+            if self.has_failed and not is_last:
+                return None
         else:
             raise ChordError("results of the header have expired; raise result_chord_expires")
         parts = [Part(*self.codec.decode(each.value)) for each in self._members.values() if each.value]
@@ -75,6 +108,17 @@ class Chord:
         # An added task has the position of the task that has added it.
         ended = (part for part in parts if part.state)
         return sorted(ended, key=lambda part: (part.position is None, part.position or 0, part.task_id in added))
+
+    def await_redrives(self, failed: Sequence[Part]) -> None:
+        """Deletes the failed tasks that `parts` has read."""
+        self._values.add(self.key, FAILED, 0, "", self._lifetime)
+        self._values.remove(self.key, [self._members[shortened(part.name)] for part in failed])
+
+    def forget_failure(self) -> None:
+        """Deletes what is left of an earlier application that has failed."""
+        self._members = self._values.members(self.key)
+        if self.has_failed:
+            self.close()
 
     def close(self) -> None:
         """Deletes what `parts` has read, the size first, so that a repeated task does not start the body again."""

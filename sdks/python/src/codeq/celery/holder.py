@@ -3,8 +3,10 @@
 A thread with an event loop does this, because the solo pool runs tasks in the thread that drains the connection. All state belongs
 to that loop; the public methods of `Holder` can be called from any thread.
 
+A worker names its free slots in each claim. The server decides which additional tasks it may prefetch.
+
 By default Celery acknowledges a task when it starts, so that it never runs twice. The holder keeps the lease nevertheless, to
-report the outcome. It saves a mark in the task instead, and a holder that claims a marked task fails it without a delivery.
+report the outcome. It saves a mark in the task instead, and a worker that claims a marked task fails it without running it.
 """
 
 from __future__ import annotations
@@ -12,7 +14,9 @@ from __future__ import annotations
 import asyncio
 import atexit
 import logging
+import math
 import os
+import re
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import closing, suppress
@@ -35,11 +39,13 @@ from ..worker.leases import Held, Leases
 from ..worker.reports import Reports
 from ..worker.worker import CLAIM_END
 from . import threads
-from .identity import name_and_slots
+from .ends import BY_WORKER
+from .identity import name_and_slots, slots_of
 from .inbox import Inbox
 from .messages import Raw, queue_of, to_message
 from .order import QueueOrder
 from .settings import Settings, with_advice
+from .starts import STARTED, Start
 
 T = TypeVar("T")
 
@@ -49,13 +55,12 @@ CLAIM_WAIT = 1.0
 """Time in seconds that a claim waits at the server. A stop waits for its answer, and so does the first claim of a further queue."""
 SPLIT_WAIT = 0.5
 """The same for the last claim of a round, if the queues are too many for one claim. The other claims do not wait."""
-MARK_AFTER = 0.02
-"""Time in seconds between an early acknowledgement and the mark. A shorter task needs no mark: its outcome arrives as soon."""
 CLOSE_MAX = 10.0
 """Time in seconds for which the holder waits for its last reports. Leases that it could not end then expire."""
-STARTED = "celery.started"
 RETURNED = "celery.returned"
-"""Names in the saved state of a task: the attempt that was acknowledged early, and whether a consumer has returned the task."""
+"""The name in the saved state of a task that a consumer has returned."""
+RETRIED = re.compile("Retry (in|at) ")
+"""Begins the error of an attempt that has ended with a retry."""
 
 
 @dataclass(eq=False)
@@ -66,27 +71,49 @@ class Delivery:
     queue: str
     message: Raw
     held: Held
+    start: Start
+    request: Any = None
+    """Celery's request, after a worker has received it."""
+    has_own_strategy: bool = False
+    """Whether the task runs outside of Celery's strategy, so that its start is unknown."""
     is_watched: bool = False
     """Whether `Holder.note` will get its outcome. Otherwise the acknowledgement completes it."""
+    has_started: bool = False
     is_acknowledged: bool = False
     failure: Report | None = None
     """The outcome while Celery decides whether to acknowledge or to return the message."""
+    is_noted: bool = False
+    """Whether Celery has stored that failure."""
     crash: Report | None = None
     """The outcome if the task has ended with its process, and Celery returns the message. It uses an attempt."""
-    mark: asyncio.TimerHandle | None = None
 
     @property
     def task(self) -> Task:
         """The task of the message."""
         return self.held.job.task
 
+    @property
+    def was_lost(self) -> bool:
+        """Whether an earlier attempt was acknowledged, and then lost with its worker. After a redrive, the error is another one."""
+        return self.task.error == "LEASE_EXPIRED" and self.task.attempts > (self.task.saved_state or {}).get(STARTED, math.inf)
+
+    @property
+    def follows_failure(self) -> bool:
+        """Whether the task was redriven, or an attempt has ended without an outcome."""
+        return bool(self.task.error and not RETRIED.match(self.task.error))
+
+    def is_waiting(self) -> bool | None:
+        """Whether the function is known not to have started. `None` until a worker has received the message."""
+        return None if self.request is None else not (self.has_own_strategy or self.has_started)
+
 
 class Holder:
     """The claims and leases of one channel."""
 
-    def __init__(self, settings: Settings, inbox: Inbox[Any]) -> None:
-        """Starts the thread. `inbox` gets the messages, and the error if claims are refused."""
-        self._client, self._settings, self._inbox = settings.worker(), settings, inbox
+    def __init__(self, settings: Settings, inbox: Inbox[Any], consumer: Any = None) -> None:
+        """Starts the thread. `inbox` gets the messages, and the error if claims are refused. `consumer` is that of a worker."""
+        self._client, self._settings, self._inbox, self._consumer = settings.worker(), settings, inbox, consumer
+        self._producer = consumer and settings.producer()
         self._process = os.getpid()
         self._leases, self._reports = Leases(self._client, settings.lease), Reports(self._client)
         self._open: dict[Delivery, None] = {}
@@ -94,6 +121,8 @@ class Holder:
         self._prefetched: set[Delivery] = set()
         """The open deliveries that count against `_prefetch`."""
         self._prefetch = 0
+        self._busy: set[Delivery] = set()
+        """The open deliveries that have a slot of the pool, or are next in line for one."""
         self._changed = asyncio.Event()
         self._releasing = asyncio.Lock()
         """Messages return one after the other, so that they keep their order."""
@@ -121,13 +150,31 @@ class Holder:
         if not self._prefetch:
             self._soon(self._make_room, delivery)
 
+    def note_parked(self, delivery: Delivery) -> None:
+        """Notes that a worker keeps a message outside of its pool: for a rate limit, a time or a batch."""
+        self._soon(self._free_slot, delivery)
+
+    def note_start(self, delivery: Delivery, *, acknowledges: bool) -> None:
+        """Notes that the function of a task starts."""
+        delivery.has_started = True
+        self._soon(self._note_start, delivery, acknowledges)
+
     def acknowledge(self, delivery: Delivery) -> None:
         """Ensures that a message is not delivered again."""
-        self._soon(self._acknowledge, delivery)
+        if not delivery.is_acknowledged and delivery in self._open:
+            self._soon(self._acknowledge, delivery)
 
     def note(self, delivery: Delivery, outcome: Report) -> None:
         """Records how the task of a message has ended."""
         self._soon(self._note, delivery, outcome)
+
+    def cancel(self, delivery: Delivery, reason: str) -> None:
+        """Ends the task of a message that Celery has revoked."""
+        self._soon(self._end, delivery, lambda task: self._cancel(task, reason))
+
+    def forget(self, delivery: Delivery) -> None:
+        """Notes that another process has ended the lease."""
+        self._soon(self._end, delivery, lambda _: asyncio.sleep(0))
 
     def reject(self, delivery: Delivery, *, requeue: bool) -> None:
         """Returns a message to its queue, or fails it."""
@@ -147,6 +194,8 @@ class Holder:
         self._loop.run_forever()
         self._loop.close()
         self._client.close()
+        if self._producer:
+            self._producer.close()
 
     @property
     def _is_running(self) -> bool:
@@ -176,6 +225,11 @@ class Holder:
         self._prefetched.discard(delivery)
         self._changed.set()
 
+    def _free_slot(self, delivery: Delivery) -> None:
+        if not delivery.has_started or delivery not in self._open:
+            self._busy.discard(delivery)
+            self._changed.set()
+
     async def _consume(self, queues: Sequence[str]) -> None:
         self._queues = queues
         if self._claiming and (not queues or self._claiming[0].done()):
@@ -198,28 +252,32 @@ class Holder:
 
     async def _get(self, queue: str) -> Delivery | None:
         await self._finish_calls()  # A message that was just returned must be in its queue again.
-        return next(iter(await self._claim([queue], 1, 0, asyncio.Event())), None)
+        return next(iter(await self._claim([queue], 1, None, 0, asyncio.Event())), None)
 
     async def _keep_claiming(self, stop: asyncio.Event) -> None:
-        queues = None
+        queues, may_prefetch = None, True
         async with self._releasing:  # Messages that were just returned come first.
             failures = 0
         while not stop.is_set():
             self._changed.clear()
             room = min((self._prefetch or CLAIM_MAX) - len(self._prefetched), CLAIM_MAX)
-            if room <= 0:
+            free = self._consumer and max(min(slots_of(self._consumer) - len(self._busy), room), 0)
+            if room <= 0 or (free == 0 and not may_prefetch):
                 await self._changed.wait()
                 continue
             if queues is not self._queues:
                 queues = self._queues
                 order = QueueOrder(queues, self._settings.queue_order_strategy)
             try:
-                wait = 0 if failures or not order.is_last else SPLIT_WAIT if order.is_split else CLAIM_WAIT
-                deliveries = await self._claim(order.next, room, wait, stop)
+                wait = 0 if failures or free == 0 or not order.is_last else SPLIT_WAIT if order.is_split else CLAIM_WAIT
+                deliveries = await self._claim(order.next, room, free, wait, stop)
                 self._inbox.put([*deliveries])
                 if queues is not self._queues:
                     self._return_unwanted()
-                order.note({delivery.queue for delivery in deliveries})
+                if deliveries or free != 0:
+                    order.note({delivery.queue for delivery in deliveries})
+                # A short answer shows that no task is ready, or that the next one needs a free slot.
+                may_prefetch = len(deliveries) == room
                 if failures > 1:
                     log.info("a server accepts claims again")
                 failures = 0
@@ -241,30 +299,40 @@ class Holder:
         else:
             self._inbox.put([with_advice(error, "worker_token")])
 
-    async def _claim(self, queues: Sequence[str], count: int, wait: float, stop: asyncio.Event) -> list[Delivery]:
+    async def _claim(self, queues: Sequence[str], count: int, free: int | None, wait: float, stop: asyncio.Event) -> list[Delivery]:
         names, (instance, slots) = {queue_of(queue): queue for queue in queues}, name_and_slots(self._prefetch or CLAIM_MAX)
-        claimant = Claimant(instance, slots, self._settings.lease, worker_header(slots), order="request")
+        claimant = Claimant(instance, slots, self._settings.lease, worker_header(slots), "request", free)
         flow = attempts.claim(self._client._calls, claimant, list(names), count=count, wait=wait, stop=stop)
         tasks = await self._client._transport.adrive(flow)
-        return [delivery for task in tasks if (delivery := self._hold(task, names[task.queue]))]
+        held = (self._hold(task, names[task.queue], free is not None and place >= free) for place, task in enumerate(tasks))
+        return [delivery for delivery in held if delivery]
 
-    def _hold(self, task: Task, queue: str) -> Delivery | None:
-        saved = task.saved_state or {}
+    def _hold(self, task: Task, queue: str, is_prefetched: bool) -> Delivery | None:
+        is_repeat = task.error == "LEASE_EXPIRED" or (task.attempts > 1 and not RETRIED.match(task.error or ""))
         try:
-            # After a redrive, the error is another one.
-            if STARTED in saved and task.attempts > saved[STARTED] and task.error == "LEASE_EXPIRED":
-                raise ValueError("the worker was lost while the task ran; set acks_late to repeat such a task")
-            message = to_message(task.payload, task.id, queue, is_redelivered=task.attempts > 1 or RETURNED in saved)
+            message = to_message(task.payload, task.id, queue, is_redelivered=is_repeat or RETURNED in (task.saved_state or {}))
         except ValueError as error:
             log.error("task %s fails: %s", task.id, error)
             self._begin(task, self._report(Report(task, error=str(error))))
             return None
         now = time.monotonic()
-        delivery = Delivery(self, queue, message, Held(Job(task, self._client), now, now, task.lease, Job.interrupt))
+        held = Held(Job(task, self._client), now, now, task.lease, Job.interrupt)
+        delivery = Delivery(self, queue, message, held, Start(self._client, task, is_prefetched=is_prefetched))
+        if self._consumer:
+            delivery.start.defer_unless_begun(delivery.is_waiting)
+            self._busy.add(delivery)
         self._open[delivery] = None
         self._prefetched.add(delivery)
         self._leases.add([delivery.held])
         return delivery
+
+    def _note_start(self, delivery: Delivery, acknowledges: bool) -> None:
+        if delivery in self._open:
+            self._busy.add(delivery)
+            delivery.start.begin(is_marked=acknowledges)
+            delivery.held.limit_at = time.monotonic() + (delivery.task.attempt_timeout or math.inf)
+            if acknowledges:
+                self._acknowledge(delivery)
 
     # Ends
 
@@ -272,17 +340,16 @@ class Holder:
         if delivery.is_acknowledged or delivery not in self._open:
             return
         delivery.is_acknowledged = True
-        if delivery.failure or not delivery.is_watched:
+        if delivery.is_noted or not delivery.is_watched:
             self._finish(delivery, delivery.failure or Report(delivery.task, result=b"{}"))
         else:
             self._make_room(delivery)
-            delivery.mark = self._loop.call_later(MARK_AFTER, lambda: self._begin(delivery.task, self._mark(delivery)))
 
     def _note(self, delivery: Delivery, outcome: Report) -> None:
         if outcome.error is None or delivery.is_acknowledged:
             self._finish(delivery, outcome)
         else:
-            delivery.failure = outcome
+            delivery.failure, delivery.is_noted = outcome, True
 
     def _reject(self, delivery: Delivery, requeue: bool) -> None:
         if requeue and delivery.crash:
@@ -290,14 +357,14 @@ class Holder:
         elif requeue:
             self._end(delivery, lambda task: self._release(task, was_delivered=True))
         else:
-            why = "the worker has rejected the message, for example because it does not know the task; see its log"
+            why = f"{BY_WORKER}has rejected the message, for example because it does not know the task; see its log"
             self._finish(delivery, delivery.failure or Report(delivery.task, error=why))
 
     async def _close(self) -> None:
         await self._consume([])
         for delivery in list(self._open):
             if delivery.is_acknowledged:
-                self._finish(delivery, Report(delivery.task, error="the worker has stopped while the task ran"))
+                self._finish(delivery, Report(delivery.task, error=f"{BY_WORKER}has stopped while the task ran"))
             else:
                 self._reject(delivery, requeue=True)
         await self._finish_calls()
@@ -318,8 +385,8 @@ class Holder:
         if delivery in self._open:
             del self._open[delivery]
             self._make_room(delivery)
-            if delivery.mark:
-                delivery.mark.cancel()
+            self._free_slot(delivery)
+            delivery.start.close()
             delivery.held.interrupt = None
             self._begin(delivery.task, call(delivery.task)).add_done_callback(lambda _: self._leases.remove(delivery.held))
 
@@ -342,12 +409,13 @@ class Holder:
         if isinstance(answer := await self._reports.send(outcome), Error):
             raise answer
 
-    async def _mark(self, delivery: Delivery) -> None:
+    async def _cancel(self, task: Task, reason: str) -> None:
         try:
-            await self._save(delivery.task, STARTED, delivery.task.attempts)
-        except Refused:
-            if delivery in self._open:  # Otherwise the outcome has overtaken the mark.
-                raise
+            await self._producer.acancel(task.id, reason)
+        except Refused:  # The worker has no producer's token.
+            await self._report(Report(task, error=reason))
+        else:
+            await self._release(task, was_delivered=False)
 
     async def _release(self, task: Task, *, was_delivered: bool) -> None:
         saved = self._begin(task, self._save(task, RETURNED, True)) if was_delivered else None

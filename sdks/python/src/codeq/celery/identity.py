@@ -19,6 +19,14 @@ def note_worker(sender: str, instance: Any, **_: Any) -> None:
     _workers[os.getpid()] = name[-INSTANCE_MAX:], slots
 
 
+def slots_of(consumer: Any) -> int:
+    """Returns the number of tasks that a worker can run at once now."""
+    pool, controller = consumer.pool, consumer.controller
+    # A green pool counts only the greenlets that exist.
+    size: int = controller.max_concurrency or (pool.limit if pool.is_green else pool.num_processes)
+    return size or 1
+
+
 def is_worker() -> bool:
     """Whether this is the main process of a worker."""
     return os.getpid() in _workers

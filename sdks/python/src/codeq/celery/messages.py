@@ -14,6 +14,7 @@ from datetime import datetime
 from typing import Any
 from uuid import UUID
 
+from kombu import compression
 from kombu.utils import json as kombu_json
 
 from ..convert import dump
@@ -26,6 +27,10 @@ Raw = dict[str, Any]
 JSON = "application/json"
 LABEL_MAX = 128
 """Limit of the server for the value of a label, in bytes. The payload has the whole value."""
+CALL_LABEL = "celery.id"
+"""The server has an index for this label."""
+PLAIN_MAX = 512 << 10
+"""Size in bytes above which the body of a workflow is compressed. In Base64, it then still fits into a payload of 1 MiB."""
 
 
 def queue_of(name: str) -> str:
@@ -44,7 +49,7 @@ def to_task(queue: str, message: Raw, priority: int) -> NewTask:
         payload["task"] = headers.pop("task")
         for name in headers.keys() & {"argsrepr", "kwargsrepr"}:
             headers[name] = headers[name] and printable(headers[name])
-        names = {"celery.task": payload["task"], "celery.id": message["headers"].get("id")}
+        names = {"celery.task": payload["task"], CALL_LABEL: message["headers"].get("id")}
         options["labels"] = {name: label_of(text) for name, text in names.items() if text}
         if eta := header_time(headers, "eta"):
             options["run_at"] = eta
@@ -53,6 +58,20 @@ def to_task(queue: str, message: Raw, priority: int) -> NewTask:
         options["expires_in"] = max(float(properties["expiration"]), 1) / 1000
     payload |= ("task" in payload and _call(message)) or _opaque(message)
     return NewTask(queue_of(queue), payload | {"headers": headers, "properties": properties}, **options)
+
+
+def compressed(message: Raw) -> Raw:
+    """Returns a large message as with the option `compression`, which every worker reads."""
+    body = message["body"]
+    if len(body) <= PLAIN_MAX or message["headers"].get("compression"):
+        return message
+    packed, kind = compression.compress(body, "zlib")
+    # bzip2 is slower, and better for the ids of tasks. Python can be built without it.
+    if len(packed) > PLAIN_MAX and "application/x-bz2" in compression.encoders():
+        packed, kind = compression.compress(body, "bzip2")
+    if len(packed) > len(body) * 3 // 4:
+        return message
+    return message | {"body": packed, "headers": message["headers"] | {"compression": kind}}
 
 
 def label_of(value: object) -> str:

@@ -7,10 +7,24 @@ to kombu is no alternative: its default policy ends after 0.6 s, and each of its
 from __future__ import annotations
 
 import inspect
+from collections.abc import Iterator
+from types import FrameType
 from typing import Any
 
 LEASE = "codeq_lease"
 """The property of a Celery request with the id and the lease token of its task. Celery would copy a header to a retry."""
+QUEUE = "codeq_queue"
+"""The property with the queue of that task."""
+
+STEPS = {
+    ("celery.app.task", "retry"),
+    ("celery.app.task", "replace"),
+    ("celery.app.task", "add_to_chord"),
+    ("celery.backends.base", "_call_task_errbacks"),
+    ("codeq.celery.backend", "on_chord_part_return"),
+    ("codeq.celery.retries", "send_retries"),
+}
+"""The functions that continue a workflow, by module and name. The end of a task's function does so too."""
 
 
 def wants_retries() -> bool | None:
@@ -22,19 +36,35 @@ def wants_retries() -> bool | None:
 
 
 def continues_workflow() -> bool:
-    """Whether a worker acts for a task that has ended, retries or replaces itself."""
-    trace = caller("celery.app.trace", "trace_task")
-    if not trace or trace["eager"]:
-        return False
-    return bool(trace["state"] or caller("celery.app.task", "retry") or caller("celery.app.task", "replace"))
+    """Whether this process acts for a task that has ended, retries, replaces itself or adds to its chord."""
+    is_step = False
+    for frame in _stack():
+        place = frame.f_globals.get("__name__"), frame.f_code.co_name
+        if place == ("celery.app.trace", "trace_task"):
+            return not frame.f_locals["eager"] and (is_step or bool(frame.f_locals["state"]))
+        is_step = is_step or place in STEPS
+    return is_step
 
 
-def predecessor() -> str | None:
-    """Returns the value of the header `Codeq-Successor-Of`, if the publication continues the workflow of a leased task."""
-    if not continues_workflow():
-        return None
-    request = caller("celery.app.trace", "trace_task")["request"] or {}
-    return (request.get("properties") or {}).get(LEASE)
+def running_request() -> Any:
+    """Returns the context of the task for which Celery acts, or `None`."""
+    # The main process retries a task whose process it has lost.
+    return caller("celery.app.trace", "trace_task").get("task_request") or caller(
+        "celery.worker.request", "_retry_worker_lost"
+    ).get("request")
+
+
+def lease_of(request: Any) -> str | None:
+    """Returns the value of the header `Codeq-Successor-Of` for the context of a leased task."""
+    return ((request and request.properties) or {}).get(LEASE)
+
+
+def carries_workflow() -> bool:
+    """Whether the message in publication contains a workflow, or the results of earlier steps."""
+    match caller("celery.app.amqp", "send_task_message").get("body"):
+        case (_, _, dict(embed)) if any(embed.values()):
+            return True
+    return continues_workflow()
 
 
 def reply_lifetime() -> float | None:
@@ -50,8 +80,13 @@ def nested_group() -> Any:
 
 def caller(module: str, function: str) -> dict[str, Any]:
     """Returns the variables of the innermost call of a function, or none if the stack does not contain it."""
-    frame = inspect.currentframe()
-    while frame := frame and frame.f_back:
+    for frame in _stack():
         if frame.f_code.co_name == function and frame.f_globals["__name__"] == module:
             return frame.f_locals
     return {}
+
+
+def _stack() -> Iterator[FrameType]:
+    frame = inspect.currentframe()
+    while frame := frame and frame.f_back:
+        yield frame

@@ -30,6 +30,9 @@ class CeleryCalls(Calls):
     def _outlast_outage(self, request: Request, limit: float | None) -> Flow[Answer]:
         """Repeats the next step of a workflow with the same idempotency key. Celery would fail the task that has ended."""
         until, rounds, maybe_done = time.monotonic() + OUTAGE_MAX, 0, False
+        if request.path.startswith("/v1/codeq/tasks") and continues_workflow():
+            # A worker does not wait for capacity, because only the end of its own tasks may free some.
+            request = request._replace(final_codes=(*request.final_codes, *NO_CAPACITY))
         while True:
             try:
                 answer = yield from super().call(request, None, limit)
@@ -37,7 +40,6 @@ class CeleryCalls(Calls):
                 return answer
             except Error as error:
                 maybe_done = error.maybe_done = maybe_done or error.maybe_done
-                # A worker does not wait that long for capacity, because only the end of its own tasks may free some.
                 is_final = isinstance(error, Refused) or error.code in NO_CAPACITY or not request.is_idempotent
                 if is_final or time.monotonic() >= until or not continues_workflow():
                     raise

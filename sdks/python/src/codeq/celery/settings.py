@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
+import logging
 import os
 import ssl
 from collections.abc import Callable, Mapping, Sequence
@@ -15,9 +17,28 @@ from celery.exceptions import ImproperlyConfigured
 from ..app import Codeq
 from ..errors import Refused
 from .order import STRATEGIES
-from .repeats import CeleryCalls
+from .repeats import OUTAGE_MAX, CeleryCalls
+
+log = logging.getLogger("codeq")
 
 SCHEMES = {"codeq": "http", "codeqs": "https"}
+OF_KOMBU = {
+    "max_retries",
+    "interval_start",
+    "interval_step",
+    "interval_max",
+    "connect_retries_timeout",
+    "errback",
+    "callback",
+    "deadletter_queue",
+}
+"""The transport options that kombu reads for every broker."""
+ADVICE = {
+    "global_keyprefix": "applications that differ only in it share their queues and results; give each a tenant or other queues",
+    "queue_name_prefix": "applications that differ only in it share their queues; give each a tenant or other queues",
+    "priority_steps": "all ten priorities count, and 9 is the highest; set reverse_priorities for the order of Redis",
+    "visibility_timeout": "workers extend their leases, and the option lease says when the tasks of a lost one return",
+}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,8 +59,10 @@ class Settings:
 
     @staticmethod
     def read(urls: Sequence[str], options: Mapping[str, Any]) -> Settings:
-        """Raises `ImproperlyConfigured`. Ignores unknown options, because kombu and Celery keep their own in the same setting."""
+        """Raises `ImproperlyConfigured`. Warns of the options of other brokers."""
         known = {each.name: options[each.name] for each in dataclasses.fields(Settings) if each.name in options}
+        for name in sorted(options.keys() - known.keys() - OF_KOMBU):
+            warn_of_no_effect("transport option", name)
         endpoints = []
         for url in map(urlsplit, urls):
             address = url.netloc.rpartition("@")[2]
@@ -72,6 +95,10 @@ class Settings:
         client._calls = CeleryCalls(self.endpoints, client._calls.timeout, self.retry_for)
         return client
 
+    def patient_producer(self) -> Codeq:
+        """Returns a client for what a worker stores after a task has run."""
+        return dataclasses.replace(self, retry_for=max(self.retry_for, OUTAGE_MAX)).producer()
+
     def worker(self) -> Codeq:
         """Returns a client that claims tasks."""
         # Producers have the same settings, and need not have the file.
@@ -83,6 +110,12 @@ class Settings:
 
     def _client(self, token: str | Callable[[], str] | None, file: str | None) -> Codeq:
         return Codeq(self.endpoints, token, token_file=file, retry_for=self.retry_for, ssl_context=self.ssl_context)
+
+
+@functools.cache
+def warn_of_no_effect(kind: str, name: str) -> None:
+    """Warns once in each process."""
+    log.warning("the %s %s has no effect with codeq%s", kind, name, f": {ADVICE[name]}" if name in ADVICE else "")
 
 
 def with_advice(error: Exception, option: str) -> Exception:

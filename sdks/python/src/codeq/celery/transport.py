@@ -12,24 +12,37 @@ from typing import Any
 
 from celery import current_app
 from celery.exceptions import ImproperlyConfigured
+from celery.worker import state as worker_state
 from kombu.exceptions import ChannelError
 from kombu.transport import virtual
 
 from ..app import Codeq
-from ..attempts import Report
 from ..calls import Request, pause
 from ..creation import create
 from ..errors import OutcomeUnknown, Refused, Unavailable
 from ..hooks import Creation
+from ..options import NewTask
+from ..routes.queues import Queue
 from ..version import VERSION
+from . import retries
 from .broadcasts import Arrival, Channels, Subscription, channel_of, is_broadcast
+from .ends import EXPIRED, REVOKED
 from .holder import Delivery, Holder
 from .inbox import Inbox
-from .messages import Raw, header_time, queue_of, to_task
-from .publishing import predecessor, reply_lifetime, wants_retries
-from .revoking import cancel_revoked
+from .messages import PLAIN_MAX, Raw, compressed, header_time, queue_of, to_task
+from .publishing import caller, carries_workflow, continues_workflow, lease_of, reply_lifetime, running_request, wants_retries
+from .revoking import bars_redrive, cancel_revoked
 from .settings import Settings, with_advice
+from .successors import create_successor
+from .sweeper import Sweeper
 from .threads import flush_log
+from .values import Values
+
+
+def reason_of_discard(headers: dict[str, Any]) -> str:
+    """Returns why Celery has discarded a call."""
+    expires = header_time(headers, "expires")
+    return EXPIRED if expires and expires < datetime.now(timezone.utc) else REVOKED
 
 
 class Message(virtual.Message):
@@ -51,6 +64,7 @@ class Channel(virtual.Channel):
         """The thread that holds leases starts with the first use, so a producer has none."""
         super().__init__(connection, **options)
         self._holder: Holder | None = None
+        self._sweeper: Sweeper | None = None
         self._receivers: dict[str, tuple[str, bool, Callable[[Any], object]]] = {}
         """The queue, `no_ack` and the callback of each consumer, by its tag."""
         self._unsettled: dict[int, Delivery] = {}
@@ -60,7 +74,10 @@ class Channel(virtual.Channel):
     def holder(self) -> Holder:
         """The claims and leases of the channel."""
         if self._holder is None:
-            self._holder = Holder(self.connection.settings, self.connection.inbox)
+            # A worker sets the prefetch count of its channel before it consumes.
+            consumer = caller("celery.worker.consumer.tasks", "start").get("c")
+            self._holder = Holder(self.connection.settings, self.connection.inbox, consumer)
+            self._sweeper = consumer and Sweeper(consumer, self.connection.settings)
         return self._holder
 
     def close(self) -> None:
@@ -69,6 +86,8 @@ class Channel(virtual.Channel):
             for subscription in self._subscriptions(queue):
                 subscription.stop()
         self._receivers.clear()
+        if self._sweeper:
+            self._sweeper.stop()
         if self._holder:
             self._holder.close()
         super().close()
@@ -81,10 +100,13 @@ class Channel(virtual.Channel):
         if is_routed_task:
             self._declare_celery_queues(exchange)
         if self._is_broadcast(exchange):
+            if exchange.endswith(".pidbox") and bars_redrive():
+                return
             self._inplace_augment_message(message, exchange, routing_key)
             self.connection.broadcasts.publish(channel_of(exchange, routing_key), message)
             if exchange.endswith(".pidbox"):
-                cancel_revoked(self.connection._with_retries)
+                client = self.connection._with_retries
+                cancel_revoked(client, Values(client, self.connection.settings.results_queue))
         elif is_routed_task and not self._lookup(exchange, routing_key):
             raise LookupError(f"no queue of task_queues is bound to the exchange {exchange!r} with the key {routing_key!r}")
         else:
@@ -108,10 +130,15 @@ class Channel(virtual.Channel):
         if "task" not in message["headers"] and (lifetime := reply_lifetime()):
             message["properties"]["expiration"] = str(round(lifetime * 1000))
         priority = self._get_message_priority(message, reverse=self.connection.settings.reverse_priorities)
-        creation = Creation([to_task(queue, message, priority)])
-        if "task" in message["headers"] and (lease := predecessor()):
-            creation.headers["Codeq-Successor-Of"] = lease
-        client._transport.drive(create(client._calls, creation))
+        is_call = "task" in message["headers"]
+        is_large = is_call and len(message["body"]) > PLAIN_MAX
+        task = to_task(queue, compressed(message) if is_large and carries_workflow() else message, priority)
+        if is_call and retries.keep(task, message["headers"], self.connection._with_retries, self.connection.create_successor):
+            return
+        if is_call and continues_workflow():
+            self.connection.create_successor(task, lease_of(running_request()))
+        else:
+            client._transport.drive(create(client._calls, Creation([task])))
 
     def _next_delivery_tag(self) -> int:
         return int(next(self._delivery_tags))
@@ -129,6 +156,7 @@ class Channel(virtual.Channel):
     def queue_delete(self, queue: str, *args: Any, **options: Any) -> None:
         """Deletes the bindings and the messages of a queue."""
         super().queue_delete(queue, *args, **options)
+        self.connection.declared.discard(queue)
         for subscription in self.connection.subscriptions.pop(queue, {}).values():
             subscription.stop()
 
@@ -141,20 +169,30 @@ class Channel(virtual.Channel):
             self._is_broadcast(each.exchange) for each in self.state.queue_bindings(queue)
         )
 
+    def _new_queue(self, queue: str, **_: Any) -> None:
+        self.connection.declared.add(queue)
+
+    def _has_queue(self, queue: str, **_: Any) -> bool:
+        """A queue begins at the server with its first task, so one that this connection has declared exists too."""
+        if queue in self.connection.declared or not self._has_tasks(queue):
+            return True
+        return bool((found := self._queue(queue)) and found.enqueued_total)
+
     def _size(self, queue: str) -> int:
         return self._waiting(queue)[0]
 
     def _waiting(self, queue: str) -> tuple[int, int]:
         """Returns the numbers of ready and of delayed tasks."""
-        if not self._has_tasks(queue):
-            return 0, 0
+        found = self._queue(queue) if self._has_tasks(queue) else None
+        return (found.ready, found.delayed + found.retrying) if found else (0, 0)
+
+    def _queue(self, queue: str) -> Queue | None:
         try:
-            found = self.connection.producer.queues.get(queue_of(queue))
+            return self.connection.producer.queues.get(queue_of(queue))
         except Refused as refusal:
             if refusal.problem.status != 404:
                 raise
-            return 0, 0
-        return found.ready, found.delayed + found.retrying
+            return None
 
     def _purge(self, queue: str) -> int:
         if not any(self._waiting(queue)):
@@ -194,6 +232,8 @@ class Channel(virtual.Channel):
         queues = list(dict.fromkeys(queue for queue, _, _ in self._receivers.values() if self._has_tasks(queue)))
         if queues or self._holder:
             self.holder.consume(queues)
+        if self._sweeper:
+            self._sweeper.queues = queues
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
         """Returns a message, or `None` if the queue is empty."""
@@ -208,6 +248,12 @@ class Channel(virtual.Channel):
         for queue, no_ack, callback in self._receivers.values():
             if queue == delivery.queue:
                 callback(self._open(delivery, no_ack))
+                if (
+                    delivery.request is not None
+                    and not delivery.is_watched
+                    and delivery.request not in worker_state.reserved_requests
+                ):
+                    self.holder.note_parked(delivery)
                 return
         self.holder.reject(delivery, requeue=True)
 
@@ -244,11 +290,12 @@ class Channel(virtual.Channel):
         for tag in [each for each in list(self._unsettled) if each <= delivery_tag] if multiple else [delivery_tag]:
             if not (delivery := self._unsettled.pop(tag, None)):
                 continue
-            # Celery discards an expired task before it announces the task to `outcomes`.
-            expires = None if delivery.is_watched else header_time(delivery.message["headers"], "expires")
-            if expires and expires < datetime.now(timezone.utc):
-                self.holder.note(delivery, Report(delivery.task, error="the task has expired"))
-            self.holder.acknowledge(delivery)
+            headers = delivery.message["headers"]
+            # Celery discards an expired or revoked task before it announces the task to `outcomes`.
+            if self._sweeper and delivery.request is None and headers.get("id") in worker_state.revoked:
+                self.holder.cancel(delivery, reason_of_discard(headers))
+            else:
+                self.holder.acknowledge(delivery)
 
     def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
         """Returns a message to its queue, or fails its task."""
@@ -278,15 +325,21 @@ class Transport(virtual.Transport):
         self.settings = Settings.read(client.alt or [client.hostname or ""], client.transport_options)
         self._with_retries = self.settings.producer()
         self._without_retries = dataclasses.replace(self.settings, retry_for=0).producer()
+        self._patient = self.settings.patient_producer()
         self._hub: Any = None
         self.broadcasts = Channels(self.settings)
         self.subscriptions: dict[str, dict[str, Subscription]] = {}
         """By queue and channel."""
+        self.declared: set[str] = set()
 
     @property
     def producer(self) -> Codeq:
         """The client for the call in progress."""
         return self._without_retries if wants_retries() is False else self._with_retries
+
+    def create_successor(self, task: NewTask, lease: str | None) -> None:
+        """Creates a task that continues a workflow."""
+        create_successor(self.producer, Values(self._patient, self.settings.results_queue), task, lease)
 
     @functools.cached_property
     def inbox(self) -> Inbox[Delivery | Arrival | Exception]:
@@ -312,6 +365,7 @@ class Transport(virtual.Transport):
         super().close_connection(connection)
         self._with_retries.close()
         self._without_retries.close()
+        self._patient.close()
         self.broadcasts.client.close()
         self.subscriptions.clear()
         if inbox := self.__dict__.pop("inbox", None):

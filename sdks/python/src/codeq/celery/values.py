@@ -6,7 +6,7 @@ import base64
 import hashlib
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from ..app import Codeq
@@ -85,12 +85,14 @@ class Values:
 
     def members(self, key: str) -> dict[str, Stored]:
         """Returns the members of a set by their names."""
-        found: dict[str, Stored] = {}
+        return {each.member: each for page in self.pages(key) for each in page}
+
+    def pages(self, key: str) -> Iterator[list[Stored]]:
+        """Yields the members of a set in the order of their versions."""
         page: dict[str, Any] = {"next": 0}
         while "next" in page:
             page = self._call("members", key=self._key(key), after=page["next"]).json()
-            found |= {each["member"]: _stored(each) for each in page["values"]}
-        return found
+            yield [_stored(each) for each in page["values"]]
 
     def remove(self, key: str, members: Sequence[Stored]) -> None:
         """Deletes members in their order, except those that were written again since they were read."""
