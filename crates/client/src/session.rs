@@ -55,11 +55,11 @@ impl ProducerSession {
         let random = u64::from(random_bits());
         for (task, count) in tasks.iter_mut().zip(first..) {
             let sequence = (count << u32::BITS) + random;
-            let mode = task.extra().idempotency_mode;
-            task.idempotency_key.get_or_insert_with(|| match mode {
+            let has_mode = task.extra().idempotency_mode.is_some();
+            task.idempotency_key.get_or_insert_with(|| match has_mode {
                 // A mode applies to ordinary keys only.
-                Some(_) => crate::key::ascending(),
-                None => [start.as_str(), &sequence.to_string(), &end].concat(),
+                true => crate::key::ascending(),
+                false => [start.as_str(), &sequence.to_string(), &end].concat(),
             });
         }
         Unsettled { session: self, id, first, is_settled: false }

@@ -1,5 +1,6 @@
 //! Tasks: new ones, existing ones and their results.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -61,7 +62,7 @@ pub(crate) struct ExtraOptions {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) labels: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) idempotency_mode: Option<IdempotencyMode>,
+    pub(crate) idempotency_mode: Option<Cow<'static, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ordering_key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -178,7 +179,20 @@ impl NewTask {
     /// Sets how long the idempotency key is bound. Set the key too.
     #[must_use]
     pub fn idempotency_mode(mut self, mode: IdempotencyMode) -> NewTask {
-        self.extra.get_or_insert_default().idempotency_mode = Some(mode);
+        let name = match mode {
+            IdempotencyMode::Window => "window",
+            IdempotencyMode::UntilEnded => "untilEnded",
+            IdempotencyMode::Replace => "replace",
+        };
+        self.extra.get_or_insert_default().idempotency_mode = Some(name.into());
+        self
+    }
+
+    /// Debounces the tasks of the idempotency key, in place of an [`IdempotencyMode`]. Set the key too. The task replaces
+    /// one with the key that waits, and starts after one that runs. Requires a server of version 0.6.
+    #[must_use]
+    pub fn debounced(mut self) -> NewTask {
+        self.extra.get_or_insert_default().idempotency_mode = Some("debounce".into());
         self
     }
 

@@ -26,11 +26,13 @@ pub enum Role {
     Worker,
     /// Administers the tenant and the cluster.
     Admin,
+    /// Is both a producer and a worker.
+    Application,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Role; 3] = [Role::Producer, Role::Worker, Role::Admin];
+    pub const ALL: [Role; 4] = [Role::Application, Role::Producer, Role::Worker, Role::Admin];
 
     /// The name of the role, which is also the subject of its token.
     pub fn name(self) -> &'static str {
@@ -38,6 +40,7 @@ impl Role {
             Role::Producer => "producer",
             Role::Worker => "worker",
             Role::Admin => "admin",
+            Role::Application => "application",
         }
     }
 
@@ -46,24 +49,19 @@ impl Role {
         format!("codeq_{}_{}", self.name(), new_secret())
     }
 
-    /// The side whose provider accepts the token.
-    fn side(self) -> &'static str {
-        match self {
-            Role::Producer | Role::Admin => "producer",
-            Role::Worker => "worker",
-        }
-    }
-
-    /// The entry of `token` in the configuration of a `static` provider.
-    fn entry(self, token: &str, tenant: &str) -> Value {
-        let mut entry = match self {
-            Role::Producer => json!({"raw": {"tenantId": tenant}}),
-            Role::Worker => json!({"raw": {"tenantId": tenant}, "eventTypes": ["*"], "scopes": scope::OF_WORKERS}),
-            Role::Admin => json!({"raw": {"tenantId": tenant, "role": "admin", "clusterRole": "admin"}}),
+    /// The entry of `token` in the configuration of the `static` provider of `side`, if that accepts it.
+    fn entry(self, side: &str, token: &str, tenant: &str) -> Option<Value> {
+        let mut entry = match (side, self) {
+            ("producer", Role::Producer | Role::Application) => json!({"raw": {"tenantId": tenant}}),
+            ("producer", Role::Admin) => json!({"raw": {"tenantId": tenant, "role": "admin", "clusterRole": "admin"}}),
+            ("worker", Role::Worker | Role::Application) => {
+                json!({"raw": {"tenantId": tenant}, "eventTypes": ["*"], "scopes": scope::OF_WORKERS})
+            }
+            _ => return None,
         };
         entry["subject"] = self.name().into();
         entry["tokenSha256"] = HEXLOWER.encode(digest(&SHA256, token.as_bytes()).as_ref()).into();
-        entry
+        Some(entry)
     }
 }
 
@@ -81,8 +79,8 @@ impl ServerSettings {
         }
         let mut settings = Vec::from_iter(cluster_secret.map(|secret| ("cluster.clusterSecret".into(), secret.into())));
         for side in ["producer", "worker"] {
-            let own = tokens.iter().filter(|(role, _)| role.side() == side);
-            let entries: Vec<Value> = own.map(|(role, token)| role.entry(token, tenant)).collect();
+            let entries: Vec<Value> =
+                tokens.iter().filter_map(|(role, token)| role.entry(side, token, tenant)).collect();
             settings.push((format!("auth.{side}.provider"), "static".into()));
             settings.push((format!("auth.{side}.config"), json!({"tokens": entries})));
         }

@@ -7,6 +7,7 @@ use api::v1::limits::{ATTEMPT_SECONDS_MAX, LABEL_VALUE_BYTES_MAX, LABELS_MAX, TA
 use api::v1::{CreateBody, TopicBackoff};
 use api::{ApiResult, Code, Problem};
 use base::{Millis, ScheduleTime};
+use queue::idempotency::scope_digest;
 use queue::op::ReadyAt;
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::OwnBackoff;
@@ -86,10 +87,10 @@ impl<'a> RequestedOptions<'a> {
         }
     }
 
-    /// Checks the properties of a task that becomes ready by `schedule`. `is_keyed`: it has an idempotency key.
+    /// Checks the properties of a task that becomes ready by `schedule`, and has the idempotency key `key`.
     pub(crate) fn check(
         self,
-        is_keyed: bool,
+        key: Option<&str>,
         schedule: ReadyAt,
         now: ScheduleTime,
         warnings: &Warnings,
@@ -113,9 +114,9 @@ impl<'a> RequestedOptions<'a> {
             "" | "window" => None,
             name => {
                 let mode = IdempotencyMode::NAMES.iter().find(|(_, known)| *known == name).map(|(mode, _)| *mode);
-                let mode = mode
-                    .ok_or_else(|| bad("idempotencyMode", "idempotencyMode must be window, untilEnded or replace"))?;
-                if !is_keyed {
+                let rule = "idempotencyMode must be window, untilEnded, replace or debounce";
+                let mode = mode.ok_or_else(|| bad("idempotencyMode", rule))?;
+                if key.is_none() {
                     return Err(bad("idempotencyMode", format!("idempotencyMode {name} requires an idempotencyKey")));
                 }
                 Some(mode)
@@ -128,7 +129,10 @@ impl<'a> RequestedOptions<'a> {
             attempt_timeout,
             labels: check_labels(labels)?,
             idempotency_mode,
-            ordering_key: check_key("orderingKey", self.ordering_key)?,
+            ordering_key: match key.filter(|_| idempotency_mode == Some(IdempotencyMode::Debounce)) {
+                Some(key) => Some(ordering_key_of_debounced(key, self.ordering_key)?),
+                None => check_key("orderingKey", self.ordering_key)?,
+            },
             fairness_key: check_key("fairnessKey", self.fairness_key)?,
             ..TaskMetadata::default()
         })
@@ -163,6 +167,17 @@ fn check_expiry(
         return Err(bad(field, format!("{field} must be at most ten years in the future")));
     }
     Ok(if length.is_some() { (None, length) } else { (Some(time), None) })
+}
+
+/// Returns the ordering key that keeps the debounced tasks of `key` from running at the same time: that key, or its
+/// digest if it is no valid ordering key.
+fn ordering_key_of_debounced(key: &str, requested: &str) -> ApiResult<Box<str>> {
+    let digest = || format!("{:032x}", u128::from_be_bytes(scope_digest("", "", key)));
+    let ordering_key: Box<str> = if is_key(key) { key.into() } else { digest().into() };
+    if !requested.is_empty() && requested != &*ordering_key {
+        return Err(bad("orderingKey", "omit orderingKey: a debounced task is ordered by its idempotencyKey"));
+    }
+    Ok(ordering_key)
 }
 
 /// Checks an ordering key or a fairness key.

@@ -194,6 +194,7 @@ pub fn options(metadata: &TaskMetadata, created_at: ScheduleTime) -> TaskOptions
         idempotency_mode: metadata.idempotency_mode.map(|mode| match mode {
             IdempotencyMode::UntilEnded => api_task::IdempotencyMode::UntilEnded,
             IdempotencyMode::Replace => api_task::IdempotencyMode::Replace,
+            IdempotencyMode::Debounce => api_task::IdempotencyMode::Debounce,
         }),
         ordering_key: metadata.ordering_key.as_deref(),
         fairness_key: metadata.fairness_key.as_deref(),

@@ -600,8 +600,8 @@ impl<'a> Model<'a> {
                 match self.match_key(create, binding) {
                     KeyMatch::Same => return Ok(Outcome::Replayed(first)),
                     KeyMatch::Other => return Err(Rejection::KeyConflict { first }),
-                    KeyMatch::Over if create.last_attempt().is_some() => {}
-                    KeyMatch::Over => self.check_room_for(create)?,
+                    KeyMatch::Over | KeyMatch::Followed if create.last_attempt().is_some() => {}
+                    KeyMatch::Over | KeyMatch::Followed => self.check_room_for(create)?,
                     KeyMatch::Replaced => {
                         self.check_growth(first.key.0, create.payload.len())?;
                         if self.tasks[&first.key.0].options.fairness_key != options.fairness_key {

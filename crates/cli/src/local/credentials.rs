@@ -13,7 +13,7 @@ use crate::remote::endpoint::read_token;
 
 #[derive(Subcommand)]
 pub(crate) enum CredentialsCommand {
-    /// Create the cluster secret and the tokens of a producer, a worker and an administrator.
+    /// Create the cluster secret and the tokens of an application, a producer, a worker and an administrator.
     ///
     /// The command writes a file for each of them, and the settings for all nodes, which contain the cluster secret and
     /// only the SHA-256 of each token. The administrator has all rights in the tenant and on the cluster. Only the
@@ -96,6 +96,10 @@ fn generate(args: &CreateArgs) -> Result<Vec<Generated>> {
     if let Some(previous) = &args.previous {
         for role in Role::ALL {
             let path = previous.join(token_file_name(role));
+            // Version 0.5 has not created this one.
+            if role == Role::Application && !path.exists() {
+                continue;
+            }
             let token = read_token(&path)?;
             ensure!(!token.is_empty(), "{} is empty", path.display());
             tokens.push((role, token));
@@ -113,6 +117,7 @@ fn token_file_name(role: Role) -> String {
 
 fn token_file(role: Role, token: &str) -> Generated {
     let purpose = match role {
+        Role::Application => "token that creates and claims tasks, and declares schedules",
         Role::Producer => "token that creates and reads tasks",
         Role::Worker => "token that claims tasks",
         Role::Admin => "token that administers the tenant and the cluster",

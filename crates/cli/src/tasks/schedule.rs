@@ -8,6 +8,7 @@ use api::v1::resources::Schedule;
 use clap::{Args, Subcommand, ValueEnum};
 use client::{AnyRequest, Client, Missed, NewSchedule, NewTask, Repeat, path_segment};
 
+use crate::output;
 use crate::output::table::{cell, cells, columns};
 use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
 use crate::tasks::filter::OneQueueArgs;
@@ -148,10 +149,20 @@ pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
             target.call.print(&answer);
             Ok(())
         }),
-        ScheduleCommand::Delete(target) => call(&target.call.endpoint, |client| async move {
-            Ok(client.delete_schedule(&target.command, &target.name).await?)
-        }),
+        ScheduleCommand::Delete(target) => call(&target.call.endpoint, |client| delete(client, target)),
     }
+}
+
+/// Deletes a schedule. The answer has no body that could carry a warning, so the schedule is read first.
+async fn delete(client: Client, target: &ScheduleArgs) -> Result<(), CommandError> {
+    let answer = client.send(AnyRequest::get(&target.path(""))).await.ok();
+    let known = answer.and_then(|answer| serde_json::from_slice::<Schedule<String>>(&answer.body).ok());
+    client.delete_schedule(&target.command, &target.name).await?;
+    if let Some(owner) = known.and_then(|schedule| schedule.owner) {
+        let advice = "remove the schedule from its code, or pause it";
+        output::note(&format!("warning: {owner} declares this schedule, and creates it again while it runs; {advice}"));
+    }
+    Ok(())
 }
 
 impl ScheduleArgs {

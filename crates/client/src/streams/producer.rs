@@ -10,7 +10,7 @@ use proto::{Timestamp, framed};
 use crate::request::USER_AGENT_NAME;
 use crate::session::KEY_PREFIX;
 use crate::streams::open::{Event, Identity, NoReply, OpenStream, Service};
-use crate::task::{Created, IdempotencyMode, NewTask, State, Task};
+use crate::task::{Created, NewTask, State, Task};
 use crate::warning::{OnWarning, Warning};
 
 /// The service for producers.
@@ -173,11 +173,7 @@ impl NewTask {
             delay_ms: self.delay_seconds.map(ms),
             ordering_key: extra.ordering_key.as_deref().unwrap_or_default(),
             fairness_key: extra.fairness_key.as_deref().unwrap_or_default(),
-            idempotency_mode: match extra.idempotency_mode {
-                None | Some(IdempotencyMode::Window) => "",
-                Some(IdempotencyMode::UntilEnded) => "untilEnded",
-                Some(IdempotencyMode::Replace) => "replace",
-            },
+            idempotency_mode: extra.idempotency_mode.as_deref().unwrap_or_default(),
             retry,
             expires_at: time(&extra.expires_at)?,
             expires_in_ms: extra.expires_in_seconds.map(ms),

@@ -121,8 +121,11 @@ impl PendingCreations {
                 };
                 answers.push(settled.map(|(position, creation)| {
                     let mut texts = Vec::new();
-                    if let (Creation::New(created), Some((own_values, warnings))) = (&creation, accepted) {
-                        own_values.compare(created, &warnings);
+                    if let Some((own_values, warnings)) = accepted {
+                        match &creation {
+                            Creation::New(created) => own_values.compare(created, &warnings),
+                            Creation::Replayed(_) => own_values.replayed(&warnings),
+                        }
                         grpc.warning_log.write(&principal.tenant, &warnings);
                         texts = warnings.texts();
                     }

@@ -135,7 +135,7 @@ async fn declare(schedules: &Schedules, call: &Call, owner: &str) -> ApiResult<R
 async fn delete(schedules: &Schedules, redirects: &Redirects, call: &Call, path: &str) -> ApiResult<Reply> {
     let of = named(schedules, call, path)?;
     redirects.check(call, [of.shard])?;
-    Ok(Reply::empty(204).at(schedules.delete(of).await?))
+    Ok(Reply::empty(204).at(schedules.delete(call.caller(), of).await?))
 }
 
 async fn set_paused(

@@ -96,11 +96,14 @@ fn named(key: &str) -> Vec<Value> {
             query("parentId", pattern(BATCH_ID), "Only the child batches of this batch."),
             query("outermost", flag(), "Only batches without a parent, or only child batches."),
         ],
-        "batchResults" => vec![query(
-            "include",
-            choice(&["children", "final", "children,final"]),
-            "Adds the results of child batches, or the tasks that wait for all.",
-        )],
+        "batchResults" => vec![
+            query("command", list(pattern(QUEUE_NAME_PATTERN)), "Only the tasks of these queues."),
+            query(
+                "include",
+                choice(&["children", "final", "children,final"]),
+                "Adds the results of child batches, or the tasks that wait for all.",
+            ),
+        ],
         "batchTasks" => vec![
             query("state", list(choice(&MemberQuery::STATES)), "Only the batch's tasks in these states."),
             query("include", choice(&["payload"]), "Adds the payload of each task."),

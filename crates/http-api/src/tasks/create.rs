@@ -64,7 +64,7 @@ async fn create(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> Ap
 
 /// Returns the reply to the creation of one task.
 pub(crate) fn created(create: &Create<'_>, position: Position, result: &CreateResult, warnings: &Warnings) -> Reply {
-    result.warn_of_policy(create, warnings);
+    result.warn_of_values(create, warnings);
     let CreatedTask { task, replayed } = created_task(create, result);
     let reply = Reply::json(202, |out| task.write(out)).at(position);
     if replayed { reply.replayed() } else { reply }
@@ -115,7 +115,7 @@ async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Cal
         let outcome = async {
             let (applied, create) = (applied?, create.expect("a task that was submitted has an operation"));
             let (_, result) = creator.result_of(caller, applied, &create).await?;
-            warnings.of_item("tasks", index, || result.warn_of_policy(&create, warnings));
+            warnings.of_item("tasks", index, || result.warn_of_values(&create, warnings));
             Ok((create, result))
         };
         outcomes.push(outcome.await);

@@ -12,7 +12,7 @@ use crate::types::batches::{BatchOp, Report};
 use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, CreationKey};
 use crate::types::op::{Claim, End, Op};
-use crate::types::options::{BatchPart, Dependency, TaskMetadata};
+use crate::types::options::{BatchPart, Dependency, IdempotencyMode, TaskMetadata};
 use crate::types::outbox::OutboxOp;
 use crate::types::queue_policy::{OwnBackoff, OwnLease, OwnRetention, QueueLimits, QueuePolicy, Rate, TenantLimits};
 use crate::types::schedules::ScheduleOp;
@@ -148,7 +148,7 @@ impl TaskMetadata {
             attempt_timeout: _,
             labels: _,
             progress: _,
-            idempotency_mode: _,
+            idempotency_mode,
             ordering_key: _,
             fairness_key: _,
             batch,
@@ -165,6 +165,7 @@ impl TaskMetadata {
             (batch.is_some(), batch.as_deref().map_or(ALWAYS, BatchPart::since)),
             (*starts_batch, V0_5),
             (absent_after_moves.is_some() || *is_successor || last_attempt.is_some() || *gained_attempts > 0, V0_6),
+            (*idempotency_mode == Some(IdempotencyMode::Debounce), V0_6),
             (error.is_some(), V0_4),
             (!saved.is_empty(), V0_4),
             (logs.is_some(), V0_4),

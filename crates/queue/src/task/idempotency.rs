@@ -161,14 +161,17 @@ impl TaskStore {
                 Duplicate::Answer(Ok(Outcome::Replayed(first)))
             }
             (Some(_), None) => Duplicate::None,
-            (Some(IdempotencyMode::Replace), Some(slot)) if self.tasks.get(slot).lease().is_none() => {
+            (Some(IdempotencyMode::Replace | IdempotencyMode::Debounce), Some(slot))
+                if self.tasks.get(slot).lease().is_none() =>
+            {
                 Duplicate::Replace(slot)
             }
+            (Some(IdempotencyMode::Debounce), Some(_)) => Duplicate::None,
             _ => Duplicate::Answer(Ok(Outcome::Replayed(first))),
         }
     }
 
-    /// Returns the effect of its unique key on the redrive of `task`. It replaces only a task that is older.
+    /// Returns the effect of its unique key on the redrive of `task`. It replaces or follows only an older task.
     pub(crate) fn find_rival(
         &self,
         queue: u32,
@@ -176,10 +179,12 @@ impl TaskStore {
         mode: Option<IdempotencyMode>,
         task: u64,
     ) -> Duplicate {
-        let first = match self.find_bound(queue, key, mode) {
-            Duplicate::Answer(Ok(Outcome::Replayed(first))) => first,
-            Duplicate::Replace(slot) if self.tasks.get(slot).key > task => self.id(self.tasks.get(slot).key),
-            other => return other,
+        let holder = self.binding(queue, &key.scope).map(|bound| bound.task);
+        let newer = holder.filter(|holder| *holder > task && self.tasks.find(*holder).is_some());
+        let first = match (self.find_bound(queue, key, mode), newer) {
+            (Duplicate::Answer(Ok(Outcome::Replayed(first))), _) => first,
+            (Duplicate::Replace(_) | Duplicate::None, Some(newer)) => self.id(newer),
+            (other, _) => return other,
         };
         Duplicate::Answer(Err(Rejection::KeyConflict { first }))
     }

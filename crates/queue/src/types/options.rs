@@ -153,12 +153,18 @@ pub enum IdempotencyMode {
     UntilEnded,
     /// If a task with the key waits, the new one replaces it. If a worker holds it, it is returned.
     Replace,
+    /// If a task with the key waits, the new one replaces it. If a worker holds it, the new one takes over the key. Their
+    /// common ordering key keeps them from running at the same time.
+    Debounce,
 }
 
 impl IdempotencyMode {
     /// All modes with their names in the API.
-    pub const NAMES: [(IdempotencyMode, &'static str); 2] =
-        [(IdempotencyMode::UntilEnded, "untilEnded"), (IdempotencyMode::Replace, "replace")];
+    pub const NAMES: [(IdempotencyMode, &'static str); 3] = [
+        (IdempotencyMode::UntilEnded, "untilEnded"),
+        (IdempotencyMode::Replace, "replace"),
+        (IdempotencyMode::Debounce, "debounce"),
+    ];
 }
 
 /// The schedule that created a task.

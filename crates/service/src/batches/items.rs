@@ -64,6 +64,8 @@ impl MemberQuery {
 pub struct ResultQuery {
     with_final: bool,
     with_children: bool,
+    /// Empty for all.
+    commands: BTreeSet<String>,
 }
 
 impl ResultQuery {
@@ -77,6 +79,8 @@ impl ResultQuery {
                 ("include", "final") => self.with_final = true,
                 ("include", "children") => self.with_children = true,
                 ("include", _) => return Err(bad(name, value, "children, final or both")),
+                ("command", "") => return Err(bad(name, value, "the name of a queue")),
+                ("command", _) => drop(self.commands.insert(item.into())),
                 _ => return Err(unknown_parameter(name)),
             }
         }
@@ -84,7 +88,8 @@ impl ResultQuery {
     }
 
     pub(super) fn selects(&self, part: &PartView) -> bool {
-        part.state.is_some() && (self.with_final || !part.follows_all)
+        let is_of_queue = self.commands.is_empty() || self.commands.contains(&*part.command);
+        part.state.is_some() && (self.with_final || !part.follows_all) && is_of_queue
     }
 }
 
@@ -136,9 +141,10 @@ impl Item<'_> {
     /// Returns the ended task with the size of its texts.
     pub(super) async fn result(self, query: &ResultQuery) -> ApiResult<(BatchResult, usize)> {
         let error = self.error().await?;
-        let BatchMember { number, name, state, task_id, child_batch_id, skipped, .. } = part_to_api(self.part);
-        let mut item =
-            BatchResult { number, name, state, task_id, child_batch_id, error, skipped, ..BatchResult::default() };
+        let BatchMember { number, name, state, task_id, command, parent, child_batch_id, skipped, .. } =
+            part_to_api(self.part);
+        let item = BatchResult { number, name, state, task_id, command, parent, ..BatchResult::default() };
+        let mut item = BatchResult { child_batch_id, error, skipped, ..item };
         if self.part.state == Some(State::Completed) && (query.with_children || self.part.child.is_none()) {
             let (result, should_exist) = match self.part.child {
                 Some(child) => self.result_of_child(child).await?,

@@ -48,10 +48,11 @@ pub enum CreateResult {
 }
 
 impl CreateResult {
-    /// Warns of the values of a new task that the policy of its queue has changed.
-    pub fn warn_of_policy(&self, create: &Create<'_>, warnings: &Warnings) {
-        if let CreateResult::New(created) = self {
-            OwnValues::of(create).compare(created, warnings);
+    /// Warns of the values of `create` that have not taken effect.
+    pub fn warn_of_values(&self, create: &Create<'_>, warnings: &Warnings) {
+        match self {
+            CreateResult::New(created) => OwnValues::of(create).compare(created, warnings),
+            CreateResult::Replayed(_) => OwnValues::of(create).replayed(warnings),
         }
     }
 }

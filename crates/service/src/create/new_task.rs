@@ -87,7 +87,7 @@ impl<'a> NewTask<'a> {
         let schedule = check_start(self.run_at, self.delay, caller, limits, now)?;
         let webhook = check_url(self.webhook)?;
         let key = check_key(own_key(self.key), self.request_key)?;
-        let mut options = self.options.check(key.is_some(), schedule, now, warnings)?;
+        let mut options = self.options.check(key, schedule, now, warnings)?;
         options.payload_encoding = self.encoded_payload.map(|(encoding, _)| encoding);
         let create = Create {
             tenant: caller.tenant(),

@@ -1,23 +1,37 @@
-//! Warns of the values of a new task that the policy of its queue changes.
+//! Warns of the values of a new task that the policy of its queue changes, or that are discarded.
 
 use queue::op::Create;
+use queue::options::IdempotencyMode;
 use queue::outcome::Created;
 use queue::policy::Policy;
 use queue::queue_policy::QueuePolicy;
 
 use crate::warnings::Warnings;
 
-/// The values of a new task that the policy of its queue can change.
+/// The values of a new task that may not take effect.
 #[derive(Clone, Copy)]
 pub struct OwnValues {
     priority: u8,
     max_attempts: Option<u32>,
+    /// Whether its payload is meant to replace that of an earlier task.
+    replaces: bool,
 }
 
 impl OwnValues {
     /// Returns the values that the producer has chosen.
     pub fn of(create: &Create<'_>) -> OwnValues {
-        OwnValues { priority: create.priority, max_attempts: create.max_attempts }
+        let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
+        let replaces = mode == Some(IdempotencyMode::Replace);
+        OwnValues { priority: create.priority, max_attempts: create.max_attempts, replaces }
+    }
+
+    /// Warns if the earlier task that answers the creation will not see its payload.
+    pub fn replayed(self, warnings: &Warnings) {
+        if self.replaces {
+            let detail = "the task with this key is running, so the new payload is discarded; with the idempotencyMode \
+                          debounce, it would run next";
+            warnings.add("payload", detail);
+        }
     }
 
     /// Warns of the values that the policy has changed for a new task.

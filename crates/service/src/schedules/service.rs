@@ -26,6 +26,7 @@ use crate::schedules::request::{self, ScheduleFields};
 use crate::schedules::view::to_api;
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
+use crate::warnings::Warnings;
 use crate::writing::{apply, refusal};
 use crate::{operations, queries};
 
@@ -58,6 +59,14 @@ pub struct StoredSchedule {
 
 /// A schedule, with the reason why the state machine would refuse its task now.
 pub(super) type Found = (TaskSchedule, Option<Rejection>);
+
+/// Warns that the owner of a declared schedule will undo `what` the request does.
+fn warn_of_owner(known: Option<&Found>, what: &str, warnings: &Warnings) {
+    if let Some(owner) = known.and_then(|(schedule, _)| schedule.owner.as_deref()) {
+        let advice = "change the schedule in its code, or pause it";
+        warnings.add("name", format!("{owner} declares this schedule, and undoes the {what} while it runs; {advice}"));
+    }
+}
 
 impl Schedules {
     pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Schedules {
@@ -124,6 +133,7 @@ impl Schedules {
         }
         self.check_policy(caller, of.shard, &set.task).await?;
         let (_, known) = self.find(of, Freshness::Linearizable).await?;
+        warn_of_owner(known.as_ref(), "change", caller.warnings);
         let rule = rule_to_store(&self.shards, &set, known.as_ref().map(|(stored, _)| stored), caller.warnings)?;
         let set = SetSchedule { rule: &rule, ..set };
         // Every version applies the first form, so a cluster with few schedules can still go back to an older one.
@@ -155,8 +165,10 @@ impl Schedules {
     }
 
     /// Deletes a schedule. A repeated deletion succeeds.
-    pub async fn delete(&self, of: ScheduleRef<'_>) -> ApiResult<Position> {
+    pub async fn delete(&self, caller: Caller<'_>, of: ScheduleRef<'_>) -> ApiResult<Position> {
         self.shards.check_running()?;
+        let (_, known) = self.find(of, Freshness::STALE).await?;
+        warn_of_owner(known.as_ref(), "deletion", caller.warnings);
         match self.shards.submit(of.shard, &operations::schedule(ScheduleOp::Remove(of.name))).await? {
             (position, Ok(_) | Err(Rejection::NoSchedule)) => Ok(position),
             (_, Err(rejection)) => Err(refusal(&rejection)),

@@ -18,6 +18,8 @@ pub(super) enum KeyMatch {
     Over,
     /// The new task replaces it.
     Replaced,
+    /// It runs, and the new task takes over its key.
+    Followed,
 }
 
 impl<'a> Model<'a> {
@@ -30,7 +32,8 @@ impl<'a> Model<'a> {
             (Some(IdempotencyMode::UntilEnded), _) | (Some(IdempotencyMode::Replace), Some(Stage::Leased { .. })) => {
                 KeyMatch::Same
             }
-            (Some(IdempotencyMode::Replace), _) => KeyMatch::Replaced,
+            (Some(IdempotencyMode::Debounce), Some(Stage::Leased { .. })) => KeyMatch::Followed,
+            (Some(IdempotencyMode::Replace | IdempotencyMode::Debounce), _) => KeyMatch::Replaced,
         }
     }
 
@@ -53,6 +56,7 @@ impl<'a> Model<'a> {
         let rival = self.bound.get(&(queue, name)).map(|binding| (binding.task, self.match_key(&create, binding)));
         match rival {
             None | Some((_, KeyMatch::Over)) => self.check_room(queue)?,
+            Some((first, KeyMatch::Followed)) if first < task => self.check_room(queue)?,
             Some((first, KeyMatch::Replaced)) if first < task => {
                 self.check_growth(first, payload.len())?;
                 self.end_cancelled(first, "REPLACED");

@@ -225,6 +225,12 @@ pub struct BatchResult<Name: Default = &'static str> {
     /// The id of the task, if it was created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_id: Option<String>,
+    /// Its queue. A child batch has none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub command: String,
+    /// The number of the task that has added it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<u32>,
     /// The child batch for which it stands. It has a result with `include=children`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub child_batch_id: Option<String>,

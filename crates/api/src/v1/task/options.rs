@@ -184,5 +184,7 @@ json_enum! {
         UntilEnded = "untilEnded",
         /// Until the task has ended. While it waits, a new task with the key replaces it.
         Replace = "replace",
+        /// As `replace`, but while the task runs, a new task with the key waits for it.
+        Debounce = "debounce",
     }
 }

@@ -26,6 +26,9 @@ pub(crate) struct ResultsArgs {
     /// Also list the results of child batches, or of the tasks with `dependsOnAll`. The table has both by default.
     #[arg(long, value_name = "KIND,…", value_delimiter = ',', value_parser = ["children", "final"])]
     include: Vec<String>,
+    /// Only the tasks of this queue. May be repeated.
+    #[arg(long, value_name = "QUEUE")]
+    queue: Vec<String>,
     /// Accept missing results without a warning. Without it, --field result fails instead of printing empty text.
     #[arg(long)]
     allow_missing: bool,
@@ -50,7 +53,8 @@ pub(super) async fn list_results(client: Client, args: &ResultsArgs) -> Result<(
         }
         Ok(())
     };
-    let (mut query, mut of_table) = (Vec::new(), Vec::new());
+    let mut query: Vec<_> = args.queue.iter().map(|queue| ("command", queue.clone())).collect();
+    let mut of_table = Vec::new();
     if args.include.is_empty() {
         of_table.push(("include", "children,final".to_owned()));
     } else {

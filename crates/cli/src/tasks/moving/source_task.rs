@@ -53,9 +53,9 @@ pub(super) fn creation(source: &ReceivedTask, key: Option<String>, run_at: Optio
     let used = task.attempts.saturating_sub((task.state == "LEASED").into());
     options.insert("maxAttempts".into(), task.max_attempts.saturating_sub(used).max(1).into());
     options.extend(run_at.map(|time| ("runAt".into(), time.to_string().into())));
-    // `replace` binds a key for as long as `untilEnded`, but a repeated import would replace the task.
+    // The other modes bind a key for as long as `untilEnded`, but a repeated import would replace the task.
     let mode = source.members.get("idempotencyMode").and_then(|mode| serde_json::from_str(mode.get()).ok());
-    if key.is_some() && matches!(mode, Some("untilEnded" | "replace")) {
+    if key.is_some() && matches!(mode, Some("untilEnded" | "replace" | "debounce")) {
         options.insert("idempotencyMode".into(), "untilEnded".into());
     }
     options.insert("idempotencyKey".into(), Value::String(key.unwrap_or_else(|| format!("{IMPORT_KEY_PREFIX}{id}"))));

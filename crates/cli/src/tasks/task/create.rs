@@ -44,8 +44,9 @@ pub(crate) struct CreateArgs {
     #[arg(long)]
     idempotency_key: Option<String>,
     /// How long the idempotency key is bound: for a time (window), until the task has ended (until-ended), or until a
-    /// new task replaces this one (replace).
-    #[arg(long, value_name = "MODE", value_parser = ["window", "until-ended", "replace"], requires = "idempotency_key")]
+    /// new task replaces this one while it waits (replace). With debounce, a new task also waits for one that runs.
+    #[arg(long, value_name = "MODE", requires = "idempotency_key")]
+    #[arg(value_parser = ["window", "until-ended", "replace", "debounce"])]
     idempotency_mode: Option<String>,
     /// Wait for the task to finish and print its result, as `codeq task watch` does. Default duration: 1h.
     #[arg(
@@ -115,6 +116,7 @@ impl CreateArgs {
         Ok(match self.idempotency_mode.as_deref() {
             Some("until-ended") => task.idempotency_mode(IdempotencyMode::UntilEnded),
             Some("replace") => task.idempotency_mode(IdempotencyMode::Replace),
+            Some("debounce") => task.debounced(),
             _ => task,
         })
     }

@@ -124,7 +124,7 @@ pub(crate) struct RunArgs {
     #[arg(long, default_value = "25s", value_parser = crate::duration::duration)]
     drain: Duration,
     /// Time that programs have to exit after SIGTERM. Then the worker kills them and returns their tasks to the queue.
-    #[arg(long, default_value = "5s", value_parser = crate::duration::duration)]
+    #[arg(long, default_value = "3s", value_parser = crate::duration::duration)]
     stop: Duration,
     /// Stop after this number of tasks. Other running programs may finish.
     #[arg(long, value_name = "COUNT")]
