@@ -1,4 +1,6 @@
+import { TOKENS } from "./support/cluster";
 import { create, expect, open, test, work } from "./support/dashboard";
+import { call } from "./support/traffic";
 
 /** Goal: a user creates a schedule in the browser, sees its next runs in both time zones, runs it, changes it and deletes it. */
 test("a schedule from its creation to its end @quick", async ({ dashboard, cluster }) => {
@@ -99,4 +101,20 @@ test("a schedule that starts batches", async ({ dashboard, cluster }) => {
     .getByRole("link")
     .click();
   await expect(dashboard).toHaveURL(/\/batches\//);
+});
+
+/** Goal: a user who wants to stop a declared schedule learns that its owner would restore it, and pauses it. */
+test("a declared schedule offers a pause in place of its deletion @quick", async ({ dashboard, cluster }) => {
+  const schedules = [{ command: "test.declared", name: "sweep", cron: "0 0 1 1 *", task: { payload: 1 } }];
+  await call(cluster.url, TOKENS.admin, "v1/codeq/schedule-owners/shop", { schedules }, undefined, "PUT");
+  await open(dashboard, cluster.url, "schedules/test.declared/sweep", "sweep");
+  const state = dashboard.getByRole("region", { name: "State" });
+  await expect(state).toContainText("The program shop declares it");
+  await dashboard.getByRole("button", { name: "Delete" }).click();
+  const dialog = dashboard.getByRole("dialog");
+  await expect(dialog).toContainText("shop declares this schedule, and undoes the deletion");
+  await dialog.getByRole("button", { name: "Pause instead" }).click();
+  await dialog.getByRole("button", { name: "Pause", exact: true }).click();
+  await expect(state).toContainText("It is paused");
+  await call(cluster.url, TOKENS.admin, "v1/codeq/schedule-owners/shop", { schedules: [] }, undefined, "PUT");
 });

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 use std::time::{Duration, UNIX_EPOCH};
 
-use codeq_client::{Builder, Client, Error, Failure, Job, NewSchedule, NewTask, Stop, Task};
+use codeq_client::{BatchResult, Builder, Client, Error, Failure, Job, NewSchedule, NewTask, Paging, Stop, Task};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -36,6 +36,7 @@ enum Request {
         delay_ms: Option<u64>,
         max_attempts: Option<u32>,
         key: Option<String>,
+        key_mode: Option<String>,
         attempt_timeout_ms: Option<u64>,
         trace_parent: Option<String>,
         timeout_ms: Option<u64>,
@@ -67,6 +68,10 @@ enum Request {
         queues: Vec<String>,
         slots: usize,
         lease_ms: u64,
+        #[serde(default)]
+        count_interrupted: bool,
+        #[serde(default)]
+        default_stop: bool,
         many: Option<usize>,
         version: Option<u8>,
         owner: Option<String>,
@@ -138,6 +143,10 @@ enum Act {
     Release,
     Sleep { ms: u64, value: Value },
     Hang { ms: u64 },
+    Progress,
+    Create { queue: String, payload: Value },
+    Inputs,
+    Collect { queues: Vec<String> },
     Large { bytes: usize },
     Garble { in_result: Option<bool> },
     Describe,
@@ -191,6 +200,7 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             delay_ms,
             max_attempts,
             key,
+            key_mode,
             attempt_timeout_ms,
             trace_parent,
             timeout_ms,
@@ -208,6 +218,9 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             }
             if let Some(key) = &key {
                 task = task.idempotency_key(key);
+            }
+            if key_mode.as_deref() == Some("debounce") {
+                task = task.debounced();
             }
             if let Some(longest) = attempt_timeout_ms {
                 task = task.attempt_timeout(Duration::from_millis(longest));
@@ -255,9 +268,12 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             client.set_schedule(&schedule.build()?).await?;
             Ok(json!({"ok": true}))
         }
-        Request::Work { queues, slots, lease_ms, many, version, owner, schedules } => {
+        Request::Work { queues, slots, lease_ms, count_interrupted, default_stop, many, version, owner, schedules } => {
             let mut worker = client.worker().slots(slots).lease(Duration::from_millis(lease_ms));
-            worker = worker.drain(DRAIN).stop(Duration::from_secs(2));
+            worker = worker.count_interrupted(count_interrupted);
+            if !default_stop {
+                worker = worker.drain(DRAIN).stop(Duration::from_secs(2));
+            }
             for queue in &queues {
                 worker = match (version, many) {
                     (Some(1), _) => worker.handle(queue, echo::<OptionsV1>),
@@ -346,11 +362,42 @@ async fn handle(payload: Option<Payload>, job: Job) -> Result<Value, Failure> {
             tokio::time::sleep(Duration::from_millis(ms)).await;
             Ok(Value::Null)
         }
+        Act::Progress => loop {
+            let _ = job.progress(50, "").await;
+            tokio::select! {
+                () = tokio::time::sleep(Duration::from_millis(100)) => {}
+                stop = job.stopped() => return Err(interrupted(&job, stop)),
+            }
+        },
+        Act::Create { queue, payload } => {
+            Ok(json!({"task": job.client().create(NewTask::new(&queue, &payload)?).await?.task.id}))
+        }
+        Act::Inputs => {
+            Ok(job.dependencies().await?.iter().map(|input| (&input.name, reading(input.value()))).collect())
+        }
+        Act::Collect { queues } => collect(&job, &queues).await,
         Act::Large { bytes } => Ok(json!({"text": "x".repeat(bytes)})),
         Act::Garble { in_result: Some(true) } => Ok(json!({"text": GARBLED})),
         Act::Garble { .. } => Err(std::io::Error::other(GARBLED).into()),
         Act::Describe => Ok(describe(job.task())),
     }
+}
+
+fn reading(value: serde_json::Result<Value>) -> Value {
+    value.map_or_else(|error| json!({"error": error.to_string()}), |value| json!({"value": value}))
+}
+
+/// Returns the results of `queues` in the batch of `job`.
+async fn collect(job: &Job, queues: &[String]) -> Result<Value, Failure> {
+    let queues: Vec<&str> = queues.iter().map(String::as_str).collect();
+    let page = job.client().batch_results_of(&job.task().batch_id, &queues, &Paging::default()).await?;
+    let row = |part: &BatchResult| {
+        let mut row = reading(part.completed_value());
+        row["state"] = format!("{:?}", part.state).to_uppercase().into();
+        (row["queue"], row["parent"]) = (json!(part.command), json!(part.parent));
+        row
+    };
+    Ok(json!({"rows": Vec::from_iter(page.items.iter().map(row))}))
 }
 
 fn describe(task: &Task) -> Value {

@@ -25,6 +25,12 @@ pub struct BatchResult {
     /// The id of the task.
     #[serde(default)]
     pub task_id: String,
+    /// Its queue. A child batch has none, and a server before 0.6 names none.
+    #[serde(default)]
+    pub command: String,
+    /// The number of the task that has added it.
+    #[serde(default)]
+    pub parent: Option<u32>,
     /// The child batch for which it stands. Its result needs [`ResultsOf::Children`].
     #[serde(default)]
     pub child_batch_id: String,
@@ -57,11 +63,23 @@ impl BatchResult {
             _ if self.result_omitted => because("it is no longer kept"),
             _ if self.skipped => because("it was skipped"),
             _ if self.no_result => because("no task that depends on all has completed in this child batch"),
-            Err(_) if self.state != State::Completed => because("it has not completed"),
+            Err(_) if self.state != State::Completed => Err(not_completed(&self.number.to_string(), &self.error)),
             Err(_) if self.result.is_none() && !self.child_batch_id.is_empty() => {
                 because("it is a child batch; read it with ResultsOf::Children")
             }
             parsed => parsed,
+        }
+    }
+
+    /// Like [`value`](BatchResult::value), but a task that has not completed is an error for every type.
+    ///
+    /// # Errors
+    /// There is no result, or it does not match `T`. The message has the error of a failed task.
+    pub fn completed_value<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+        match self.state {
+            State::Completed => self.value(),
+            _ if self.skipped => self.value(),
+            _ => Err(not_completed(&self.number.to_string(), &self.error)),
         }
     }
 }
@@ -107,7 +125,7 @@ impl DependencyDetails {
     pub fn value<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         match self.state {
             _ if self.skipped => Err(missing(&self.name, "it was skipped")),
-            Some(_) => Err(missing(&self.name, "it has not completed")),
+            Some(_) => Err(not_completed(&self.name, &self.error)),
             None if self.result_omitted => Err(missing(&self.name, "it is not included; read it with batch_results")),
             None => value_of(self.result.as_deref()),
         }
@@ -124,6 +142,10 @@ impl From<&Dependency> for DependencyDetails {
 
 fn missing(task: &str, why: &str) -> serde_json::Error {
     serde_json::Error::custom(format!("the result of task {task} of the batch is missing: {why}"))
+}
+
+fn not_completed(task: &str, error: &str) -> serde_json::Error {
+    missing(task, format!("it has not completed: {error}").trim_end_matches([':', ' ']))
 }
 
 impl Client {
@@ -148,6 +170,23 @@ impl Client {
         let names: Vec<String> = further.iter().map(|kind| format!("{kind:?}").to_lowercase()).collect();
         self.page(&batch_path(id, "/results"), "results", &[("include", names.join(","))], paging).await
     }
+
+    /// Like [`Client::batch_results`], with only the tasks of `queues`.
+    ///
+    /// # Errors
+    /// See [`Error`]. `batch_not_found` if the batch does not exist, `invalid_filter` from a server before 0.6.
+    pub async fn batch_results_of(
+        &self,
+        id: &str,
+        queues: &[&str],
+        paging: &Paging,
+    ) -> Result<Page<BatchResult>, Error> {
+        if queues.is_empty() || queues.contains(&"") {
+            return Err(Error::Unusable("name the queues whose results you want".into()));
+        }
+        let queues: Vec<_> = queues.iter().map(|queue| ("command", (*queue).to_owned())).collect();
+        self.page(&batch_path(id, "/results"), "results", &queues, paging).await
+    }
 }
 
 #[cfg(test)]
@@ -167,6 +206,8 @@ mod tests {
         assert_eq!(value(r#""state":"COMPLETED","resultOmitted":true"#), None);
         assert_eq!(value(r#""state":"COMPLETED","noResult":true"#), None);
         assert_eq!(value(r#""state":"CANCELLED","skipped":true"#), None);
+        let dead: BatchResult = serde_json::from_str(r#"{"number":3,"state":"DEAD","error":"no stock"}"#).unwrap();
+        assert!(dead.completed_value::<Option<u32>>().unwrap_err().to_string().ends_with("not completed: no stock"));
         for json in [r#"{"resultOmitted":true}"#, r#"{"state":"DEAD"}"#] {
             assert!(serde_json::from_str::<DependencyDetails>(json).unwrap().value::<Option<u32>>().is_err());
         }

@@ -264,7 +264,7 @@ mod tests {
     fn read(json: &str) -> ApiResult<TaskMetadata> {
         let body: CreateBody<'_> = serde_json::from_str(json).expect("it is a body");
         RequestedOptions::of_body(&body).check(
-            body.idempotency_key.is_some(),
+            body.idempotency_key.as_deref(),
             ReadyAt::After(Millis(5_000)),
             NOW,
             &Warnings::default(),

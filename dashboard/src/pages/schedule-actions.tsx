@@ -7,7 +7,7 @@ import { Failure, problemOf, randomId, read, request } from "../http";
 import { memberText } from "../json";
 import { go, to } from "../router";
 import type { Schedule, Task } from "../types";
-import { Choice, tenantFlags, quoted } from "../ui/basics";
+import { Button, Choice, tenantFlags, quoted } from "../ui/basics";
 import { ActionDialog, Field, openDialog } from "../ui/dialog";
 import { cronText } from "../when";
 import { PayloadField, QueueField, mistakeIn } from "./queue-actions";
@@ -66,7 +66,25 @@ function Run({ schedule }: { schedule: Schedule }): JSX.Element {
   );
 }
 
-export function deleteSchedule(schedule: Schedule): void {
+/** Warns that the owner of a declared schedule undoes `what` the dialog does, and offers a pause, which lasts. */
+function OwnerWarning({ schedule, what, then }: { schedule: Schedule; what: string; then: () => void }): JSX.Element {
+  return (
+    <div class="notice warn">
+      <p>
+        {schedule.owner} declares this schedule, and undoes the {what} within a minute while it runs. Change its code
+        {schedule.paused ? "." : ", or pause the schedule."}
+      </p>
+      {!schedule.paused && (
+        <Button icon="pause" onClick={() => pauseOrResumeSchedule(schedule, then)}>
+          Pause instead
+        </Button>
+      )}
+    </div>
+  );
+}
+
+/** Opens the dialog for deleting. `then` runs if the user pauses the schedule instead. */
+export function deleteSchedule(schedule: Schedule, then: () => void): void {
   openDialog(() => (
     <ActionDialog
       title={`Delete ${schedule.name}`}
@@ -79,7 +97,11 @@ export function deleteSchedule(schedule: Schedule): void {
         return `${schedule.name} is deleted`;
       }}
     >
-      <p>It creates no more tasks in {schedule.command}. The tasks that it has created stay.</p>
+      {schedule.owner === undefined ? (
+        <p>It creates no more tasks in {schedule.command}. The tasks that it has created stay.</p>
+      ) : (
+        <OwnerWarning schedule={schedule} what="deletion" then={then} />
+      )}
     </ActionDialog>
   ));
 }
@@ -200,6 +222,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
         return `${name} creates tasks in ${command}`;
       }}
     >
+      {schedule?.owner !== undefined && <OwnerWarning schedule={schedule} what="change" then={() => then?.()} />}
       {schedule === undefined && (
         <div class="pair">
           <QueueField value={command} onInput={setCommand} />

@@ -117,7 +117,7 @@ function Actions({ schedule, task, reload }: Loaded & { reload: () => void }): J
       <Button icon="edit" needs="produce" onClick={() => editSchedule(schedule, task, reload)}>
         Edit
       </Button>
-      <Button icon="trash" needs="produce" onClick={() => deleteSchedule(schedule)}>
+      <Button icon="trash" needs="produce" onClick={() => deleteSchedule(schedule, reload)}>
         Delete
       </Button>
     </>
@@ -144,6 +144,7 @@ function Content({ schedule, task, tasks, batches }: Loaded): JSX.Element {
               . The next run is <Time at={schedule.nextRuns[0]?.at} reachable />.
             </>
           )}
+          {schedule.owner !== undefined && ` The program ${schedule.owner} declares it.`}
         </p>
       </section>
       <div class="columns">

@@ -79,9 +79,9 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
         let folder = Folder::new();
         let printed = folder.succeed(&format!("credentials create --tenant acme --format {format} --out c"), &[]);
         let mode = |name: &str| Path::new(&folder.path(name)).metadata().unwrap().permissions().mode() & 0o777;
-        assert_eq!(Vec::from_iter(printed.lines().map(|line| mode(words(line)[0]))), [0o600; 5], "{printed}");
+        assert_eq!(Vec::from_iter(printed.lines().map(|line| mode(words(line)[0]))), [0o600; 6], "{printed}");
         assert!(folder.read(settings).contains(folder.read("c/cluster-secret").trim()));
-        for role in ["producer", "worker", "admin"] {
+        for role in ["application", "producer", "worker", "admin"] {
             let token = folder.read(&format!("c/{role}.token"));
             assert!(!(folder.read(settings) + &printed).contains(token.trim()));
         }
@@ -96,6 +96,13 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
         assert_eq!(by("producer", &format!("task get {id} --field tenantId,state")), "acme\tDEAD\n");
         for line in ["task claim sms", "dlq redrive mail", "queue pause mail", "snapshot save backup.tar"] {
             let refused = folder.run(&format!("{line} --token-file c/producer.token"), &at);
+            assert_eq!(refused.status, Some(5), "{line}: {refused:?}");
+        }
+        for line in ["task create sms 1", "task claim sms", "schedule set sms nightly 1 --cron @yearly"] {
+            by("application", line);
+        }
+        for line in ["dlq redrive mail", "queue pause mail", "snapshot save backup.tar"] {
+            let refused = folder.run(&format!("{line} --token-file c/application.token"), &at);
             assert_eq!(refused.status, Some(5), "{line}: {refused:?}");
         }
         for (line, role) in [("task claim sms", "producer"), ("task create sms 1", "worker")] {
@@ -116,6 +123,8 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
 fn tokens_are_replaced_without_a_new_cluster_secret() {
     let folder = Folder::new();
     folder.succeed("credentials create --tenant acme --format env --out old", &[]);
+    // Version 0.5 has not created this one.
+    std::fs::remove_file(folder.path("old/application.token")).unwrap();
     folder.succeed("credentials create --tenant acme --format env --only tokens --previous old --out new", &[]);
     assert!(!Path::new(&folder.path("new/cluster-secret")).exists());
     for (settings, expected) in [("new/transition-codeq.env", [0, 0]), ("new/codeq.env", [5, 0])] {
@@ -145,7 +154,7 @@ fn nothing_is_overwritten() {
         let end = folder.run(format!("credentials create --out c {options}").trim(), &[]);
         assert!(end.status != Some(0) && end.output.contains(expected), "{options}: {end:?}");
     }
-    assert_eq!((folder.read("c/admin.token"), std::fs::read_dir(folder.path("c")).unwrap().count()), (token, 4));
+    assert_eq!((folder.read("c/admin.token"), std::fs::read_dir(folder.path("c")).unwrap().count()), (token, 5));
 }
 
 /// Goal: on the server's machine, `--tenant` replaces a token. `--endpoints unix:PATH` works with either.

@@ -13,6 +13,7 @@ use crate::request::{Call, CallResult, body};
 use crate::routes::BATCH_BYTES_MAX;
 use crate::streams::Receipt;
 use crate::task::{Created, NewTask, Task};
+use crate::warning::Warning;
 
 /// Default limit of tasks in a batch on the server.
 pub(crate) const CREATE_BATCH_MAX: usize = 100;
@@ -46,6 +47,7 @@ impl Client {
     /// See [`Error`]. `idempotency_conflict` if another task was created with the same key.
     pub async fn create(&self, task: NewTask) -> Result<Created, Error> {
         let mut task = self.shared.hooks.before_create(task);
+        self.warn_of_missing_key(&task);
         let (begun, mut is_first_key) = (Instant::now(), true);
         loop {
             let unsettled = self.session().add_keys(from_mut(&mut task));
@@ -96,12 +98,22 @@ impl Client {
         results
     }
 
+    /// Warns of a mode that has no effect, because the task gets a random key.
+    fn warn_of_missing_key(&self, task: &NewTask) {
+        let mode = task.extra().idempotency_mode.as_deref().filter(|mode| *mode != "window");
+        if let Some(mode) = mode.filter(|_| task.idempotency_key.is_none()) {
+            let detail = format!("the mode {mode} has no effect without an idempotency key; each call creates a task");
+            (self.shared.on_warning.0)(&Warning { field: "idempotencyMode".into(), detail });
+        }
+    }
+
     /// Returns the results, and the indexes of the tasks that need the key of a new session.
     async fn create_in_session(
         &self,
         tasks: &mut [NewTask],
         begun: Instant,
     ) -> (Vec<Result<Receipt, Error>>, Vec<usize>) {
+        tasks.iter().for_each(|task| self.warn_of_missing_key(task));
         let unsettled = self.session().add_keys(tasks);
         let mut maybe_done = vec![false; tasks.len()];
         let mut results: Vec<Option<Result<Receipt, Error>>> = Vec::with_capacity(tasks.len());

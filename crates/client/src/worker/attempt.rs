@@ -18,7 +18,7 @@ use crate::worker::gatherer::Gathering;
 use crate::worker::handler::Work;
 use crate::worker::job::{Group, Job};
 use crate::worker::leases::Hold;
-use crate::worker::settle::{settle, settle_all, with_time_limit};
+use crate::worker::settle::{settle, settle_all, with_stop};
 use crate::worker::state::{Many, Phase, QueueHandler, WorkerState};
 use crate::worker::stop::Stop;
 use crate::worker::{capacity, logs, panics};
@@ -61,7 +61,7 @@ async fn run_one(state: Arc<WorkerState>, hold: Hold) {
         // The worker did not ask for this queue.
         _ => Verdict::Release,
     };
-    let verdict = capacity::release_instead(&job, std::slice::from_ref(&job), with_time_limit(&job, verdict));
+    let verdict = capacity::release_instead(&job, std::slice::from_ref(&job), with_stop(&state, &job, verdict));
     logs::finish(&state, std::slice::from_ref(&job)).await;
     let is_given_back = matches!(verdict, Verdict::Release);
     settle(&state, job, verdict).await;
@@ -78,7 +78,7 @@ async fn run_many(state: Arc<WorkerState>, many: Arc<Many>, gathering: Gathering
     let jobs: Vec<Job> = holds.iter().flat_map(|hold| hold.group.jobs()).collect();
     let ended = supervise(&state, &jobs, || (many.handler)(&jobs)).await;
     let verdicts = ended.unwrap_or_else(|instead| vec![instead; jobs.len()]);
-    let decide = |(job, verdict)| capacity::release_instead(job, &jobs, with_time_limit(job, verdict));
+    let decide = |(job, verdict)| capacity::release_instead(job, &jobs, with_stop(&state, job, verdict));
     let verdicts: Vec<_> = jobs.iter().zip(verdicts).map(decide).collect();
     logs::finish(&state, &jobs).await;
     let is_given_back = verdicts.iter().all(|verdict| matches!(verdict, Verdict::Release));

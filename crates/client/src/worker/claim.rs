@@ -21,7 +21,7 @@ use crate::repeat::repetition_pause;
 use crate::routes::leases::Claim;
 use crate::streams::Claimed;
 use crate::worker::attempt;
-use crate::worker::leases::is_lost;
+use crate::worker::lease::is_lost;
 use crate::worker::state::{Phase, WorkerState};
 
 /// Default limit of tasks in a claim on the server, over HTTP.

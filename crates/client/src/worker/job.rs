@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::mem::replace;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
@@ -9,14 +10,16 @@ use serde_json::value::RawValue;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
+use tracing::warn;
 
 use crate::artifact::NewArtifact;
 use crate::batch_results::DependencyDetails;
 use crate::client::Client;
 use crate::error::Error;
 use crate::lock::lock;
+use crate::outcome::Extended;
 use crate::task::{Task, rfc3339};
-use crate::worker::lease::Lease;
+use crate::worker::lease::{Lease, LeaseState, is_lost};
 use crate::worker::log_buffer::LogBuffer;
 use crate::worker::stop::{Signal, Stop};
 
@@ -38,6 +41,29 @@ pub(super) struct HeldTask {
     pub(super) saved: Mutex<Option<Box<Saved>>>,
     /// Empty until the handler logs a line.
     pub(super) log: OnceLock<Box<Log>>,
+}
+
+impl HeldTask {
+    /// Asks the handler to stop if the answer to an extension of its lease gives a reason.
+    pub(super) fn notice(&self, answer: &Result<Extended, Error>) {
+        match answer {
+            Ok(extended) if extended.cancel_requested => drop(self.stop.raise(Stop::Cancelled)),
+            // In that state, the task has ended in the meantime, or its handler knows already.
+            Err(error)
+                if is_lost(error) && replace(&mut lock(&self.lease).state, LeaseState::Lost) != LeaseState::Lost =>
+            {
+                self.lose(&error.to_string());
+            }
+            _ => {}
+        }
+    }
+
+    /// Tells the handler that its lease is lost.
+    pub(super) fn lose(&self, why: &str) {
+        if self.stop.raise(Stop::LeaseLost) {
+            warn!(name: "worker.lease_lost", task = %self.task.id, why, "a lease is lost");
+        }
+    }
 }
 
 /// The log of an attempt.
@@ -113,7 +139,8 @@ impl Job {
         &self.group.client
     }
 
-    /// Records the progress of this attempt, which clients see in the task. `percent` is 0 to 100.
+    /// Records the progress of this attempt, which clients see in the task. `percent` is 0 to 100. If the answer shows
+    /// a cancellation or a lost lease, the handler is [asked to stop](Job::stopped).
     ///
     /// # Errors
     /// See [`Error`]. The handler can ignore an error.
@@ -121,7 +148,9 @@ impl Job {
         let Task { id, lease_token, lease_ms, .. } = self.task();
         // The worker extends the lease in time only if it keeps its length.
         let lease = Some(Duration::from_millis(*lease_ms));
-        self.client().report_progress(id, lease_token, lease, percent, text).await.map(|_| ())
+        let answer = self.client().report_progress(id, lease_token, lease, percent, text).await;
+        self.held().notice(&answer);
+        answer.map(|_| ())
     }
 
     /// Adds a line with the time in UTC to the log of this attempt. Never waits for the server, so any thread may call

@@ -9,7 +9,10 @@
 
 use std::time::Duration;
 
+use api::Code;
 use tokio::time::Instant;
+
+use crate::error::Error;
 
 /// A lease needs at most this number of checks within its length. A check may come late by one such step, so that
 /// leases of different ages share their checks and their extensions.
@@ -91,6 +94,11 @@ impl Lease {
         let unextended = self.since + self.length / 10 * 9;
         self.stop_at.map_or(unextended, |stop_at| stop_at.min(unextended))
     }
+}
+
+/// Whether the server refused a request because the lease has ended.
+pub(super) fn is_lost(error: &Error) -> bool {
+    [Code::LeaseLost, Code::NotInProgress, Code::NotOwner, Code::TaskNotFound].iter().any(|code| error.is(*code))
 }
 
 #[cfg(test)]

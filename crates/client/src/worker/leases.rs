@@ -8,15 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use api::Code;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::{Instant, timeout_at};
-use tracing::warn;
 
 use crate::error::Error;
 use crate::lock::lock;
 use crate::outcome::Extended;
-use crate::worker::job::{Group, HeldTask, Job};
+use crate::worker::job::{Group, Job};
 use crate::worker::lease::LeaseState;
 use crate::worker::stop::Stop;
 
@@ -84,7 +82,7 @@ impl Leases {
                 match lease.check(now) {
                     Some(LeaseState::Extending) => due.push(group.job(index)),
                     Some(LeaseState::Lost) if lease.is_timed_out(now) => _ = held.stop.raise(Stop::LeaseLost),
-                    Some(LeaseState::Lost) => lose(held, "the worker could not extend it in time"),
+                    Some(LeaseState::Lost) => held.lose("the worker could not extend it in time"),
                     Some(LeaseState::Held) | None => {}
                 }
                 next_check = next_check.into_iter().chain(lease.next_check(now)).min();
@@ -97,20 +95,11 @@ impl Leases {
     /// Records the answer to an extension that was sent at `sent`.
     pub(super) fn on_extension(&self, job: &Job, sent: Instant, answer: Result<Extended, Error>) {
         let held = job.held();
+        held.notice(&answer);
         let mut lease = lock(&held.lease);
         match answer {
-            Ok(Extended { lease_ms, cancel_requested }) => {
-                *lease = lease.extended(sent, Duration::from_millis(lease_ms));
-                if cancel_requested {
-                    held.stop.raise(Stop::Cancelled);
-                }
-            }
-            // The task has ended in the meantime, or its handler knows already.
+            Ok(Extended { lease_ms, .. }) => *lease = lease.extended(sent, Duration::from_millis(lease_ms)),
             Err(_) if lease.state == LeaseState::Lost => {}
-            Err(error) if is_lost(&error) => {
-                lease.state = LeaseState::Lost;
-                lose(held, &error.to_string());
-            }
             // The next checks retry until the lease expires.
             Err(_) => lease.state = LeaseState::Held,
         }
@@ -147,16 +136,4 @@ impl Drop for Hold {
     fn drop(&mut self) {
         self.end_leases();
     }
-}
-
-/// Notifies a handler once that its lease is lost.
-fn lose(held: &HeldTask, why: &str) {
-    if held.stop.raise(Stop::LeaseLost) {
-        warn!(name: "worker.lease_lost", task = %held.task.id, why, "a lease is lost");
-    }
-}
-
-/// Whether the server refused a request because the lease has ended.
-pub(super) fn is_lost(error: &Error) -> bool {
-    [Code::LeaseLost, Code::NotInProgress, Code::NotOwner, Code::TaskNotFound].iter().any(|code| error.is(*code))
 }

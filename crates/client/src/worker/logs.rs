@@ -18,7 +18,7 @@ use crate::repeat::Repeat;
 use crate::request::{body, path_segment};
 use crate::worker::event::WorkerEvent;
 use crate::worker::job::{Job, Log};
-use crate::worker::leases::is_lost;
+use crate::worker::lease::is_lost;
 use crate::worker::log_buffer::LogPart;
 use crate::worker::state::{Phase, WorkerState};
 use crate::worker::stop::Stop;

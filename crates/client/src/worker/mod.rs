@@ -137,6 +137,7 @@ pub struct WorkerBuilder {
     instance: String,
     drain: Duration,
     stop: Duration,
+    counts_interrupted: bool,
     on_event: OnEvent,
     /// The schedules by their owner.
     schedules: BTreeMap<String, Vec<NewSchedule>>,
@@ -167,7 +168,8 @@ impl Client {
             lease: Duration::from_secs(30),
             instance: instance::of_this_process(),
             drain: Duration::from_secs(25),
-            stop: Duration::from_secs(5),
+            stop: Duration::from_secs(3),
+            counts_interrupted: false,
             on_event: Box::new(|_| {}),
             schedules: BTreeMap::new(),
         }
@@ -205,10 +207,18 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets how long handlers may continue after the worker asked them to stop. Default: 5 s.
+    /// Sets how long handlers may continue after the worker asked them to stop. Default: 3 s.
     #[must_use]
     pub fn stop(mut self, longest: Duration) -> WorkerBuilder {
         self.stop = longest;
+        self
+    }
+
+    /// Sets whether an attempt that the shutdown interrupts fails, and thus counts. A task in its last attempt then
+    /// becomes a dead letter instead of running again. Default: the worker releases the task.
+    #[must_use]
+    pub fn count_interrupted(mut self, counts: bool) -> WorkerBuilder {
+        self.counts_interrupted = counts;
         self
     }
 
@@ -306,6 +316,7 @@ impl WorkerBuilder {
             stream: stream.clone(),
             handlers: handlers.collect(),
             lease: self.lease,
+            counts_interrupted: self.counts_interrupted,
             identity,
             slots: slots.clone(),
             leases: Arc::default(),

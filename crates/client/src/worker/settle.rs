@@ -17,9 +17,10 @@ use crate::worker::capacity;
 use crate::worker::event::{AfterFailure, WorkerEvent};
 use crate::worker::failure::Verdict;
 use crate::worker::job::Job;
-use crate::worker::leases::is_lost;
+use crate::worker::lease::is_lost;
 use crate::worker::reports::Reported;
 use crate::worker::state::{Phase, WorkerState, count};
+use crate::worker::stop::Stop;
 
 /// Limit for the artifacts of a result in a request, in bytes. With the largest result, they stay below the server's
 /// default limit for a request. A server may close the connection of a larger one before its response arrives.
@@ -28,12 +29,23 @@ const ARTIFACTS_BYTES_MAX: usize = 12 << 20;
 /// The error of an attempt that has reached its time limit.
 const TIMED_OUT: &str = "the attempt has reached its time limit";
 
-/// Returns the verdict for the outcome of a handler. If the time limit has stopped it, the attempt fails with that
-/// cause.
-pub(super) fn with_time_limit(job: &Job, verdict: Verdict) -> Verdict {
-    if job.held().stop.get().is_none() || !lock(&job.held().lease).is_timed_out(Instant::now()) {
-        return verdict;
+/// The error of an attempt that counts although the shutdown has interrupted it.
+const INTERRUPTED: &str = "the worker has stopped during the attempt";
+
+/// Returns the verdict for the outcome of a handler, given the reason for which it was asked to stop.
+pub(super) fn with_stop(state: &WorkerState, job: &Job, verdict: Verdict) -> Verdict {
+    match (job.held().stop.get(), verdict) {
+        (None, verdict) => verdict,
+        (Some(_), verdict) if lock(&job.held().lease).is_timed_out(Instant::now()) => timed_out(verdict),
+        (Some(Stop::WorkerEnds), Verdict::Release) if state.counts_interrupted => {
+            Verdict::Report(Outcome::Retry { error: INTERRUPTED.into(), delay: None }.into())
+        }
+        (Some(_), verdict) => verdict,
     }
+}
+
+/// Returns the verdict for a handler that its time limit has stopped. The attempt fails with that cause.
+fn timed_out(verdict: Verdict) -> Verdict {
     let (error, detail) = match verdict {
         Verdict::Report(Ending { ref outcome, .. }) if outcome.error().is_none() => return verdict,
         Verdict::Report(Ending { outcome, detail, .. }) => {

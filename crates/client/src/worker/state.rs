@@ -67,6 +67,8 @@ pub(super) struct WorkerState {
     pub(super) stream: Stream<WorkerService>,
     pub(super) handlers: BTreeMap<String, QueueHandler>,
     pub(super) lease: Duration,
+    /// Whether an attempt that the shutdown interrupts fails.
+    pub(super) counts_interrupted: bool,
     pub(super) identity: Identity,
     pub(super) slots: Arc<Semaphore>,
     pub(super) leases: Arc<Leases>,

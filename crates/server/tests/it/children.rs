@@ -204,3 +204,27 @@ async fn a_smaller_child_batch_beyond_those_that_are_compared_gets_a_warning() {
     assert_eq!(count(&client, "invoice").await, 2 * pages.end + doubled);
     server.stop().await;
 }
+
+/// Goal: a final task can read the parts without the task that has added them.
+#[tokio::test]
+async fn results_are_selected_by_queue() {
+    let server = Running::open().await;
+    let client = server.client();
+    start_root(&client).await;
+    let root = claim(&client, "root").await;
+    let sum = json!({"command": "sum", "payload": 1, "dependsOnAll": true});
+    add(&client, &root, json!({"tasks": [task("part"), task("other"), sum]})).await;
+    for task in [root, claim(&client, "part").await, claim(&client, "other").await] {
+        report(&client, &task, "result", json!({"status": "COMPLETED", "result": {}})).await.expect(200);
+    }
+    let path = format!("/v1/codeq/batches/{}/results", text(&claim(&client, "sum").await, "batchId"));
+    let rows = async |query: &str| {
+        let page = client.get(&format!("{path}{query}")).await.expect(200);
+        let row = |row: &Value| format!("{} {}", text(row, "command"), row["parent"]);
+        Vec::from_iter(page["results"].as_array().expect("a list").iter().map(row))
+    };
+    assert_eq!(rows("").await, ["root null", "part 0", "other 0"]);
+    assert_eq!(rows("?command=part").await, ["part 0"]);
+    assert_eq!(rows("?command=other&command=part").await, ["part 0", "other 0"]);
+    server.stop().await;
+}

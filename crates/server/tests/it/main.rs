@@ -40,6 +40,7 @@ mod metrics;
 mod operator;
 mod operators;
 mod paging;
+mod prefetch;
 mod questions;
 mod queues;
 mod rate_limits;

@@ -290,6 +290,7 @@ async fn call(client: &Client, route: &str, id: &str) -> Response {
         .replace("{question}", "raft-status");
     let body = match route {
         "POST /v1/codeq/tasks/{id}/result" => json!({"status": "COMPLETED", "result": {}}),
+        "POST /v1/codeq/tasks/{id}/resubmit" => json!({"leaseToken": "none", "payload": 1}),
         "PATCH /v1/codeq/tasks/{id}" => json!({"priority": 3}),
         _ => json!({}),
     };

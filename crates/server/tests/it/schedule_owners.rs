@@ -71,7 +71,10 @@ async fn a_repeat_repairs_the_list_but_takes_nothing_from_another_owner() {
     }
     let list = ["a", "b", "c"].map(|queue| schedule(queue, 1));
     assert!(declare(&client, "shop", &list).await);
-    assert_eq!(put(&client, "schedules/a/x", single).await.expect(200)["owner"], "shop");
+    let edited = put(&client, "schedules/a/x", single).await.expect(200);
+    assert_eq!(edited["owner"], "shop");
+    assert!(text(&edited["warnings"][0], "detail").starts_with("shop declares this schedule"), "{edited}");
+    assert_eq!(put(&client, "schedules/z/x", single).await.expect(200).get("warnings"), None);
     assert_eq!(client.send("DELETE", "/v1/codeq/schedules/b/x", None).await.status, 204);
     assert!(declare(&client, "billing", &[schedule("c", 2)]).await);
 

@@ -160,3 +160,31 @@ async fn unknown_fields_of_a_report_are_named() {
     }
     server.stop().await;
 }
+
+/// Goal: while a task runs, `replace` says that it discards the next payload, and `debounce` runs it afterwards. That
+/// also holds for a key that is too long for an ordering key.
+#[tokio::test]
+async fn no_change_is_discarded_in_silence() {
+    let server = Running::open().await;
+    let client = server.client();
+    let change = |key: &str, mode: &str, version: u32| json!({"command": "mail", "payload": version, "idempotencyKey": key, "idempotencyMode": mode});
+    let create = async |task: Value| client.post("/tasks", task).await.expect(202);
+    create(change("r", "replace", 1)).await;
+    claim(&client).await;
+    assert_eq!(warned(&create(change("r", "replace", 2)).await), ["payload"]);
+
+    for key in ["d", &"long".repeat(64)] {
+        create(change(key, "debounce", 1)).await;
+        let running = claim(&client).await;
+        for version in [2, 3] {
+            assert_eq!(create(change(key, "debounce", version)).await.get("warnings"), None);
+        }
+        assert_eq!(client.post("/tasks/claim", json!({})).await.status, 204);
+        client.post(&format!("{running}/result"), json!({"status": "COMPLETED", "result": {}})).await.expect(200);
+        assert_eq!(client.post("/tasks/claim", json!({})).await.expect(200)["payload"], 3);
+    }
+    let mut ordered = change("d", "debounce", 4);
+    ordered["orderingKey"] = json!("other");
+    assert_eq!(client.post("/tasks", ordered).await.problem(400, "invalid_field")["field"], "orderingKey");
+    server.stop().await;
+}

@@ -126,6 +126,10 @@ pub(crate) struct RunArgs {
     /// Time that programs have to exit after SIGTERM. Then the worker kills them and returns their tasks to the queue.
     #[arg(long, default_value = "3s", value_parser = crate::duration::duration)]
     stop: Duration,
+    /// Count an attempt that the stop interrupts as failed, so that a task never starts more often than its attempts
+    /// allow. By default, the task returns to its queue, and the attempt does not count.
+    #[arg(long)]
+    count_interrupted: bool,
     /// Stop after this number of tasks. Other running programs may finish.
     #[arg(long, value_name = "COUNT")]
     tasks: Option<u64>,
@@ -181,6 +185,8 @@ struct Handler {
     runs: AtomicU64,
     /// The value of `--tasks`.
     runs_max: Option<u64>,
+    /// The value of `--count-interrupted`.
+    counts_interrupted: bool,
     has_run_enough: Notify,
 }
 
@@ -188,7 +194,10 @@ impl Handler {
     async fn handle(self: Arc<Self>, payload: Box<RawValue>, job: Job) -> Result<Box<RawValue>, Failure> {
         let outcome = tokio::select! {
             outcome = self.work.run(&payload, &job) => outcome,
-            () = shutdown::requested(self.shutdown.clone(), Shutdown::Immediate) => Err(Failure::release()),
+            () = shutdown::requested(self.shutdown.clone(), Shutdown::Immediate) => Err(match self.counts_interrupted {
+                true => Failure::retry("the worker has killed the program"),
+                false => Failure::release(),
+            }),
         };
         if Some(self.runs.fetch_add(1, Ordering::Relaxed) + 1) == self.runs_max {
             self.has_run_enough.notify_one();
@@ -212,11 +221,13 @@ async fn until_stopped(client: Client, args: &RunArgs) -> Result<(), CommandErro
         shutdown: requests_rx.clone(),
         runs: AtomicU64::new(0),
         runs_max: args.tasks,
+        counts_interrupted: args.count_interrupted,
         has_run_enough: Notify::new(),
     });
     let messages = Arc::new(Messages::default());
     let events = messages.clone();
     let mut worker = client.worker().slots(args.slots.into()).lease(args.lease).drain(args.drain).stop(args.stop);
+    worker = worker.count_interrupted(args.count_interrupted);
     if let Some(name) = &args.instance {
         worker = worker.instance(name);
     }
