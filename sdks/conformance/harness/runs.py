@@ -9,6 +9,7 @@ import json
 import os
 import shutil
 import socket
+import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -97,6 +98,12 @@ class Run:
         path = self._folder / name
         path.write_text(content if isinstance(content, str) else json.dumps(content))
         return str(path)
+
+    def credentials(self) -> Path:
+        """Runs `codeq credentials create`, and returns the folder with the tokens and the settings."""
+        folder = Path(tempfile.mkdtemp(dir=self._folder))
+        subprocess.run([self._program, "credentials", "create", "--out", folder], check=True, capture_output=True)
+        return folder
 
     def closed_port(self) -> int:
         """Returns a port that refuses connections. No other process can take it until the scenario ends."""

@@ -3,7 +3,21 @@
 Each scenario is a function. The first line of its docstring says what the SDK does; the runner prints it.
 """
 
-from . import access, connections, copies, deployments, handlers, leases, logs, outages, outcomes, processes, producers, stops
+from . import (
+    access,
+    connections,
+    copies,
+    deployments,
+    handlers,
+    leases,
+    logs,
+    outages,
+    outcomes,
+    processes,
+    producers,
+    stops,
+    workflows,
+)
 from .catalog import SCENARIOS
 
 __all__ = [
@@ -20,4 +34,5 @@ __all__ = [
     "processes",
     "producers",
     "stops",
+    "workflows",
 ]

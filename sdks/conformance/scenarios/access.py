@@ -15,10 +15,11 @@ from harness import (
     expect,
     expect_equal,
     problem,
+    until,
 )
 
 from .catalog import scenario
-from .steps import LEASE_MS, completed, returns, sleeps, work
+from .steps import ENDLESS_MS, LEASE_MS, completed, returns, sleeps, work
 
 
 @scenario
@@ -32,6 +33,21 @@ def token(run: Run) -> None:
         stranger = run.subject(server.url, given)
         reply = stranger.reply(stranger.send("create", queue=run.queue, payload={}))
         expect_equal((reply.get("code"), reply.get("definite")), (code, True), f"reply with the token {given!r}")
+
+
+@scenario
+def application_token(run: Run) -> None:
+    """Declares schedules, works, and creates a task in a handler, all with the generated token of an application."""
+    folder = run.credentials()
+    server = run.own_server("--config", str(folder / "codeq.yaml"), "--auth-strict")
+    server.token = (folder / "admin.token").read_text().strip()
+    subject = run.subject(server.url, token_file=str(folder / "application.token"))
+    schedule = {"queue": f"{run.queue}.scheduled", "name": "hourly", "intervalMs": ENDLESS_MS, "payload": {}}
+    subject.ask("work", queues=[run.queue], slots=1, leaseMs=LEASE_MS, owner="shop", schedules=[schedule])
+    (declared,) = until(lambda: server.get("/v1/codeq/schedules")["schedules"], "the worker declares its schedule")
+    expect_equal((declared["name"], declared.get("owner")), ("hourly", "shop"), "name and owner of the schedule")
+    first = subject.create(run.queue, {"act": "create", "queue": run.queue, "payload": returns({"sent": True})}, maxAttempts=1)
+    expect_equal(completed(subject, completed(subject, first)["task"]), {"sent": True}, "result of the task from the handler")
 
 
 @scenario

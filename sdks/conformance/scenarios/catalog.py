@@ -18,6 +18,14 @@ def scenario(function: Scenario) -> Scenario:
     return function
 
 
+def long_scenario(function: Scenario) -> Scenario:
+    """Adds a scenario that mostly waits. It starts first, so that the others run meanwhile."""
+    others = dict(SCENARIOS)
+    SCENARIOS.clear()
+    SCENARIOS.update({function.__name__: function, **others})
+    return function
+
+
 def balanced_scenario(function: Callable[[Run, type[Balancer]], None]) -> None:
     """Adds the scenarios `NAME_haproxy` and `NAME_nginx`."""
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 
 from harness import (
     Run,
     expect_equal,
     expect_timely,
+    until,
 )
 
 from .catalog import scenario
@@ -86,6 +88,23 @@ def cancel(run: Run) -> None:
     expect_equal(subject.ask("cancel", task=running).get("state"), "LEASED", "state of the running task")
     expect_equal(subject.event("interrupted", running).members.get("reason"), "cancelled", "reason")
     expect_equal(subject.result(running).get("state"), "CANCELLED", "state after the interruption")
+
+
+@scenario
+def progress(run: Run) -> None:
+    """Notices a cancellation and a lost lease at the next progress report, long before it extends the lease."""
+
+    def shows_progress(task: str) -> bool:
+        return run.server.task(task).get("progress") == 50
+
+    subject = run.subject()
+    work(subject, run.queue, lease_ms=ENDLESS_MS)
+    for force, reason in [(False, "cancelled"), (True, "lease_lost")]:
+        task = subject.create(run.queue, {"act": "progress"})
+        until(partial(shows_progress, task), "the server shows the progress")
+        run.server.post(f"/v1/codeq/tasks/{task}/cancel", {"force": force})
+        expect_equal(subject.event("interrupted", task).members.get("reason"), reason, "reason")
+        run.server.wait_state(task, "CANCELLED")
 
 
 @scenario

@@ -15,11 +15,13 @@ from harness import (
     until,
 )
 
-from .catalog import scenario
-from .steps import ENDLESS_MS, MANY_ATTEMPTS, SHORT_LEASE_MS, returns, sleeps, work
+from .catalog import long_scenario, scenario
+from .steps import ENDLESS_MS, LEASE_MS, MANY_ATTEMPTS, SHORT_LEASE_MS, returns, sleeps, work
 
 UNHARMED = {("COMPLETED", 1), ("READY", 0)}
 """The states and numbers of attempts that a task may have after a graceful stop."""
+HANGS = {"act": "hang", "ms": ENDLESS_MS}
+"""The payload of a handler that ignores the stop."""
 
 
 @scenario
@@ -90,6 +92,41 @@ def stop_late(run: Run) -> None:
     expect_equal(subject.event("interrupted", task).members.get("reason"), "stopping", "reason")
     found = run.server.task(task)
     expect_equal((found["state"], found.get("attempts", 0)), ("READY", 0), "state and attempts of the returned task")
+
+
+@long_scenario
+def stop_default(run: Run) -> None:
+    """Drains for 25 s by default, returns the task of a handler that ignores the stop, and has stopped within 30 s."""
+    subject = run.subject()
+    work(subject, run.queue)
+    task = subject.create(run.queue, HANGS, maxAttempts=1)
+    obedient = subject.create(run.queue, sleeps(ENDLESS_MS))
+    subject.event("started", "", count=2)
+    begun = time.monotonic()
+    subject.ask("stop")
+    seconds = time.monotonic() - begun
+    drained = subject.event("interrupted", obedient).at - begun
+    expect(drained > 24.9, f"the worker interrupted its handlers after {drained:.1f} s")
+    expect_timely(drained < 26, f"the worker interrupted its handlers after {drained:.1f} s")
+    expect_timely(seconds < 29, f"the worker stopped after {seconds:.1f} s, which leaves its process no time to exit")
+    found = run.server.task(task)
+    expect_equal((found["state"], found.get("attempts", 0)), ("READY", 0), "state and attempts of the returned task")
+    subject.kill()
+
+
+@scenario
+def stop_counted(run: Run) -> None:
+    """Counts the attempts that a stop interrupts, if the worker has the option for that."""
+    subject = run.subject()
+    subject.ask("work", queues=[run.queue], slots=4, leaseMs=LEASE_MS, countInterrupted=True)
+    last_attempts = [subject.create(run.queue, payload, maxAttempts=1) for payload in (HANGS, sleeps(ENDLESS_MS))]
+    retried = subject.create(run.queue, HANGS, maxAttempts=2)
+    subject.event("started", "", count=3)
+    subject.ask("stop", graceMs=0)
+    for task in last_attempts:
+        expect_equal(run.server.task(task)["state"], "DEAD", "state after an interrupted last attempt")
+    expect_equal(run.server.wait_state(retried, "READY").get("attempts"), 1, "attempts of the task that is retried")
+    subject.kill()
 
 
 @scenario
