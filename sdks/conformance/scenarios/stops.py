@@ -98,7 +98,7 @@ def stop_late(run: Run) -> None:
 def stop_default(run: Run) -> None:
     """Drains for 25 s by default, returns the task of a handler that ignores the stop, and has stopped within 30 s."""
     subject = run.subject()
-    work(subject, run.queue)
+    subject.ask("work", queues=[run.queue], slots=4, leaseMs=LEASE_MS, defaultStop=True)
     task = subject.create(run.queue, HANGS, maxAttempts=1)
     obedient = subject.create(run.queue, sleeps(ENDLESS_MS))
     subject.event("started", "", count=2)
