@@ -166,3 +166,10 @@ class InPairs(Task):
 @app.task(name="pair", base=InPairs)
 def pair(_: str) -> None:
     pass
+
+
+@app.task(name="retry_and_fail", bind=True)
+def retry_and_fail(self: Task) -> None:
+    if not self.request.retries:
+        self.retry(countdown=0, throw=False)
+        raise ValueError("after the retry")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import celery
 import pytest
@@ -129,14 +130,57 @@ def test_a_task_that_expires_at_the_server_is_revoked(site: Site) -> None:
 
 def test_a_call_that_has_succeeded_does_not_run_after_a_redrive(server: Server, tmp_path: Path) -> None:
     site = Site([server], tmp_path)
-    result = site.call("hold", "once").delay()
+    set_policy(site, maxAttempts=1)
+    result = site.call("note", "again").delay()
+    # A worker stores the result, and is lost before it reports the outcome.
+    site.codeq.request("POST", "/v1/codeq/tasks/claim", {"commands": [site.queue], "leaseSeconds": 1})
+    site.celery.backend.mark_as_done(result.id, "once")
+    site.codeq.redrive(site.ended(result).id)
     with site.worker("--pool=solo"):
+        assert (site.ended(result).state, site.runs()) == ("COMPLETED", [])
+
+
+def test_the_success_of_an_earlier_call_with_the_same_id_does_not_count(site: Site) -> None:
+    site.celery.backend.mark_as_done(call := uuid4().hex, "earlier")
+    result = site.call("note", call, task_id=call, countdown=3600).delay()
+    task = site.codeq.cancel(site.tasks(result)[0].id)
+    site.codeq.redrive(task.id)
+    assert (site.ended(result).state, site.runs().count(call)) == ("COMPLETED", 1)
+
+
+def test_a_delayed_call_can_run_now(site: Site) -> None:
+    result = site.call("echo", 1, countdown=3600).delay()
+    site.codeq.retry_many(queue=site.queue, state="DELAYED", labels={"celery.id": result.id})
+    assert result.get(LONGEST) == 1
+
+
+@pytest.mark.parametrize("end", ["cancellation", "time limit"])
+def test_a_function_whose_attempt_has_ended_does_not_continue_its_workflow(server: Server, tmp_path: Path, end: str) -> None:
+    site = Site([server], tmp_path)
+    if end == "time limit":
+        set_policy(site, maxRunSeconds=LEASE / 4, maxAttempts=1)
+    last = (site.call("hold", "charge") | site.call("extend", "+")).delay()
+    with site.worker("--pool=threads", "--concurrency=1"):
         until(site.runs, "the task runs")
-        task = site.codeq.cancel(site.tasks(result)[0].id, force=True)
+        if end == "cancellation":
+            site.outlast_lease(1)
+            site.codeq.cancel(site.tasks(last.parent)[0].id, force=True)
+        with pytest.raises((TaskRevokedError, WorkerLostError)):
+            site.celery.AsyncResult(last.id).get(LONGEST)
         site.release()
-        until(lambda: site.celery.AsyncResult(result.id).successful(), "the function returns")
-        site.codeq.redrive(task.id)
-        assert (site.ended(result).state, site.runs()) == ("COMPLETED", ["once"])
+        assert site.call("echo", 1).delay().get(LONGEST) == 1, "the only thread has left the function"
+        assert (site.tasks(last), site.celery.AsyncResult(last.parent.id).successful()) == ([], False)
+
+
+def test_an_unknown_task_ends_its_chain(site: Site) -> None:
+    last = (site.call("unknown") | site.call("echo")).delay()
+    with pytest.raises(WorkerLostError, match="does not know the task"):
+        site.celery.AsyncResult(last.id).get(LONGEST)
+
+
+def test_a_failure_after_a_retry_leaves_no_failed_task(site: Site) -> None:
+    result = site.celery.send_task("retry_and_fail")
+    until(lambda: states(site, result) == ["COMPLETED"] * 2, "both tasks are completed")
 
 
 def test_tasks_with_their_own_strategy_end(server: Server, tmp_path: Path) -> None:

@@ -6,7 +6,7 @@
 One call is one task. Reading order:
 
 - Publishing: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `publishing`, `repeats`.
-- Running: `holder` (claims and leases), `order`, `inbox`, `threads`, `starts`, `outcomes`, `retries`, `successors`.
+- Running: `holder` (claims and leases), `order`, `inbox`, `threads`, `starts`, `outcomes`, `retries`, `successors`, `fence`.
 - Ending without a worker: `lookup`, `ends`, `sweeper`, `revoking`.
 - Remote control: `broadcasts`, `scheduled`.
 - Results: `backend`, `values`, `packing`, `chords`, `abandoned`, `legacy`.

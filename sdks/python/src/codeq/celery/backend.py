@@ -28,6 +28,7 @@ from ..errors import OutcomeUnknown, Unavailable
 from .abandoned import Step, last_tasks
 from .chords import COMPLETE, Chord, Part
 from .ends import Unrecorded
+from .fence import is_void
 from .legacy import Legacy
 from .publishing import caller, nested_group
 from .settings import Settings, warn_of_no_effect
@@ -64,7 +65,7 @@ class Backend(KeyValueStoreBackend):
             if name != "__old__" and app.conf.get(f"redis_{name}") != option.default:
                 warn_of_no_effect("setting", f"redis_{name}")
         client, self._prefix = settings.producer(), settings.results_queue
-        self._unrecorded = Unrecorded(client)
+        self._client, self._unrecorded = client, Unrecorded(client)
         self._values, self._legacy = Values(client, settings.results_queue), Legacy(client, settings.results_queue)
         patient = settings.patient_producer()
         self._outcomes = Values(patient, settings.results_queue)
@@ -226,7 +227,15 @@ class Backend(KeyValueStoreBackend):
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         """Makes the chord wait for one more task."""
-        self._chord(chord_id, self._outcomes).add(Part(result.id))
+        if not is_void(self._client):
+            self._chord(chord_id, self._outcomes).add(Part(result.id))
+
+    def mark_as_done(
+        self, task_id: str, result: Any, request: Any = None, store_result: bool = True, state: str = states.SUCCESS
+    ) -> None:
+        """Leaves the state alone if the server has ended the attempt."""
+        if not (request and request.id == task_id and is_void(self._client)):
+            super().mark_as_done(task_id, result, request, store_result, state)
 
     def mark_as_failure(  # noqa: PLR0917 - it is Celery's signature
         self,
@@ -240,7 +249,7 @@ class Backend(KeyValueStoreBackend):
     ) -> None:
         """Also ends the groups and chords in the rest of a chain."""
         super().mark_as_failure(task_id, exc, traceback, request, store_result, call_errbacks, state)
-        self._abandon(getattr(request, "chain", None) or (), state, exc, stores=store_result)
+        self.abandon(getattr(request, "chain", None) or (), state, exc, stores=store_result)
 
     def mark_as_revoked(
         self, task_id: str, reason: str = "", request: Any = None, store_result: bool = True, state: str = states.REVOKED
@@ -248,7 +257,8 @@ class Backend(KeyValueStoreBackend):
         """Also revokes the rest of a chain, for which callers would wait for ever."""
         self.mark_as_failure(task_id, TaskRevokedError(reason), None, request, store_result, call_errbacks=False, state=state)
 
-    def _abandon(self, steps: Iterable[Step], state: str, error: BaseException, *, stores: bool = True) -> None:
+    def abandon(self, steps: Iterable[Step], state: str, error: BaseException, *, stores: bool = True) -> None:
+        """Ends the steps that a failure keeps from running, unless they have a final state."""
         for request in last_tasks(steps):
             if stores and request.id and self.stored_meta(request.id)["status"] not in states.READY_STATES:
                 self.store_result(request.id, error, state, request=request)
@@ -303,7 +313,7 @@ class Backend(KeyValueStoreBackend):
         for group_id in {request.group for request in last_tasks([body]) if request.chord}:
             for digest in {*called, *dict(callbacks)}:
                 self._chord(group_id, self._outcomes).note_called(digest)
-        self._abandon([body], states.FAILURE, error)
+        self.abandon([body], states.FAILURE, error)
 
     def _join(self, group_id: str, parts: list[Part], *, is_repaired: bool) -> Any:
         """Returns the argument of the body. Raises if a task has failed."""

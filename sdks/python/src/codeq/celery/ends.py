@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timezone
 from typing import Any, NamedTuple
 
 from celery import states
@@ -27,8 +27,6 @@ EXPIRED = "the task has expired"
 """The reason of a cancellation by Celery's `expires`."""
 BY_WORKER = "the worker "
 """Begins the error of each task that a worker fails without an outcome of its function."""
-SKEW_MAX = timedelta(seconds=5)
-"""The difference between the clocks of a worker and a server that `earlier_success` allows for."""
 RECORDED_LIFETIME = 7 * 86400.0
 LOOKUPS_MAX = 20
 """Number of calls a second whose tasks a backend looks for. A program that polls more learns of their ends from a worker."""
@@ -91,10 +89,12 @@ def record(app: Any, task: Task, end: End, *, is_first: bool = False) -> bool:
     state = None if is_first else _stored(backend, request.id).get("status")
     is_new = state not in states.READY_STATES
     # Celery stores some failures without the request. Only this backend can be told twice that a part of a chord has ended.
-    if is_new or (state != states.SUCCESS and hasattr(backend, "stored_meta")):
-        stores = is_new and (not request.ignore_result or bool(kind and kind.store_errors_even_if_ignored))
-        calls_back = is_new and end.state == states.FAILURE
-        backend.mark_as_failure(request.id, end.error, None, request, stores, call_errbacks=calls_back, state=end.state)
+    stores = not request.ignore_result or bool(kind and kind.store_errors_even_if_ignored)
+    if is_new:
+        backend.mark_as_failure(request.id, end.error, None, request, stores, end.state == states.FAILURE, end.state)
+    elif state != states.SUCCESS and hasattr(backend, "abandon"):
+        backend.mark_as_failure(request.id, end.error, None, request, False, False, end.state)
+        backend.abandon(request.chain or (), end.state, end.error, stores=stores)
     return is_new
 
 
@@ -123,7 +123,7 @@ def earlier_success(backend: Any, call: str, task: Task) -> dict[str, Any] | Non
         return None
     done = done if isinstance(done, datetime) else read_time(done)
     # An application can use an id again, and a success stays until it expires.
-    return meta if done.replace(tzinfo=done.tzinfo or timezone.utc) >= task.created_at - SKEW_MAX else None
+    return meta if done.replace(tzinfo=done.tzinfo or timezone.utc) >= task.created_at else None
 
 
 def _stored(backend: Any, call: str) -> dict[str, Any]:

@@ -42,7 +42,7 @@ from . import threads
 from .ends import BY_WORKER
 from .identity import name_and_slots, slots_of
 from .inbox import Inbox
-from .messages import Raw, queue_of, to_message
+from .messages import Raw, end_countdown, queue_of, to_message
 from .order import QueueOrder
 from .settings import Settings, with_advice
 from .starts import STARTED, Start
@@ -100,7 +100,8 @@ class Delivery:
     @property
     def follows_failure(self) -> bool:
         """Whether the task was redriven, or an attempt has ended without an outcome."""
-        return bool(self.task.error and not RETRIED.match(self.task.error))
+        # Version 0.5 has left a failed task for each retry.
+        return bool(self.task.error and (self.task.attempts == 1 or not RETRIED.match(self.task.error)))
 
     def is_waiting(self) -> bool | None:
         """Whether the function is known not to have started. `None` until a worker has received the message."""
@@ -315,6 +316,7 @@ class Holder:
             log.error("task %s fails: %s", task.id, error)
             self._begin(task, self._report(Report(task, error=str(error))))
             return None
+        end_countdown(message, task)
         now = time.monotonic()
         held = Held(Job(task, self._client), now, now, task.lease, Job.interrupt)
         delivery = Delivery(self, queue, message, held, Start(self._client, task, is_prefetched=is_prefetched))

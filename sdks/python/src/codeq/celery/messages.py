@@ -10,7 +10,7 @@ import base64
 import json
 import re
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta, timezone
 from typing import Any
 from uuid import UUID
 
@@ -19,7 +19,7 @@ from kombu.utils import json as kombu_json
 
 from ..convert import dump
 from ..options import NewTask, TaskOptions
-from ..task import read_time
+from ..task import Task, read_time
 
 Raw = dict[str, Any]
 """A message as the virtual transports of kombu pass it around."""
@@ -29,6 +29,8 @@ LABEL_MAX = 128
 """Limit of the server for the value of a label, in bytes. The payload has the whole value."""
 CALL_LABEL = "celery.id"
 """The server has an index for this label."""
+EARLY_MAX = timedelta(seconds=1)
+"""Time for which a worker waits for the `eta` of a claimed task, if the clock of the server is ahead."""
 PLAIN_MAX = 512 << 10
 """Size in bytes above which the body of a workflow is compressed. In Base64, it then still fits into a payload of 1 MiB."""
 
@@ -90,6 +92,14 @@ def header_time(headers: dict[str, Any], name: str) -> datetime | None:
         if isinstance(headers.get(name), str) and (time := read_time(headers[name])).tzinfo:
             return time
     return None
+
+
+def end_countdown(message: Raw, task: Task) -> None:
+    """Removes the `eta` of a task that the server has delayed and now grants before that time, as after a redrive."""
+    headers = message["headers"]
+    was_delayed = "celery.task" in task.labels or headers.get("retries")
+    if was_delayed and (eta := header_time(headers, "eta")) and eta > datetime.now(timezone.utc) + EARLY_MAX:
+        headers["eta"] = None
 
 
 def _call(message: Raw) -> dict[str, Any] | None:

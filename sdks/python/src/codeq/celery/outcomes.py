@@ -20,7 +20,7 @@ from ..convert import dump
 from .ends import BY_WORKER, REVOKED, earlier_success
 from .holder import Delivery
 from .messages import printable
-from .publishing import LEASE, QUEUE, caller
+from .publishing import ATTEMPT, LEASE, QUEUE, caller
 from .retries import SENT, Sent, send_retries
 from .transport import Message, reason_of_discard
 
@@ -47,7 +47,8 @@ class Watched:
         delivery.has_own_strategy = not caller("celery.worker.strategy", "task_message_handler")
         delivery.request = request
         # Every pool passes this dictionary to the process or thread that runs the task.
-        own = {LEASE: f"{self._task.id} {self._task.lease_token}", QUEUE: self._task.queue}
+        own: dict[str, object] = {LEASE: f"{self._task.id} {self._task.lease_token}", QUEUE: self._task.queue}
+        own[ATTEMPT] = self._task.attempts, self._task.attempt_timeout
         request.request_dict["properties"] = {**request.message.properties, **own}
         # Celery 5.3 would copy this header to a retry, whether or not that is compressed.
         request.request_dict.pop("compression", None)

@@ -15,6 +15,8 @@ LEASE = "codeq_lease"
 """The property of a Celery request with the id and the lease token of its task. Celery would copy a header to a retry."""
 QUEUE = "codeq_queue"
 """The property with the queue of that task."""
+ATTEMPT = "codeq_attempt"
+"""The property with the number of the attempt, and its time limit in seconds or `None`."""
 
 STEPS = {
     ("celery.app.task", "retry"),

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any, NamedTuple
 
+from billiard.einfo import ExceptionInfo
 from celery import states
 
 from ..app import Codeq
@@ -67,11 +68,16 @@ def on_postrun(task: Any, state: str | None, retval: Any, **_: Any) -> None:
     """Receives the signal `task_postrun`."""
     if not getattr(task.request, PENDING, None):
         setattr(task.request, PENDING, None)
-    elif state == states.RETRY:
-        info = caller("celery.app.trace", "trace_task")["R"]
-        setattr(info, SENT, send_retries(task.request, retval, info.traceback))
-    else:
-        send_retries(task.request, None, "")
+        return
+    info = caller("celery.app.trace", "trace_task").get("R")
+    sent = (
+        send_retries(task.request, retval, info.traceback)
+        if state == states.RETRY and info
+        else send_retries(task.request, None, "")
+    )
+    # A function that fails after its retry must leave no failed task either.
+    if isinstance(info, ExceptionInfo):
+        setattr(info, SENT, sent)
 
 
 def send_retries(request: Any, error: BaseException | None, traceback: str) -> Sent | None:

@@ -27,6 +27,7 @@ from ..version import VERSION
 from . import retries
 from .broadcasts import Arrival, Channels, Subscription, channel_of, is_broadcast
 from .ends import EXPIRED, REVOKED
+from .fence import is_void
 from .holder import Delivery, Holder
 from .inbox import Inbox
 from .messages import PLAIN_MAX, Raw, compressed, header_time, queue_of, to_task
@@ -339,7 +340,8 @@ class Transport(virtual.Transport):
 
     def create_successor(self, task: NewTask, lease: str | None) -> None:
         """Creates a task that continues a workflow."""
-        create_successor(self.producer, Values(self._patient, self.settings.results_queue), task, lease)
+        if not is_void(self._with_retries):
+            create_successor(self.producer, Values(self._patient, self.settings.results_queue), task, lease)
 
     @functools.cached_property
     def inbox(self) -> Inbox[Delivery | Arrival | Exception]:
