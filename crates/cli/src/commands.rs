@@ -12,8 +12,8 @@ use crate::headings::{Headings, with_headings};
 use crate::local::flags::SettingFlags;
 use crate::local::{certificates, config, credentials, dev, recover, serve, shell, test_server};
 use crate::tasks::{
-    batch, call, dlq, events, moving, operation, policy, queue, schedule, task, tenant, top, usage, value, webhook,
-    worker,
+    batch, call, dlq, events, moving, operation, policy, queue, relay, schedule, task, tenant, top, usage, value,
+    webhook, worker,
 };
 use crate::{bench, exit, output};
 
@@ -26,7 +26,7 @@ const HEADINGS: Headings = &[
     ("Run a server", &["dev", "serve", "test-server", "config", "credentials", "tls"]),
     (
         "Tasks and queues",
-        &["task", "queue", "worker", "dlq", "schedule", "batch", "webhook", "value", "operation", "tenant"],
+        &["task", "queue", "worker", "relay", "dlq", "schedule", "batch", "webhook", "value", "operation", "tenant"],
     ),
     ("Observe", &["status", "top", "usage", "events", "health", "cluster", "monitor"]),
     ("Operate a cluster", &["member", "leader", "join", "leave", "token", "check", "wait"]),
@@ -139,6 +139,24 @@ pub(crate) enum Command {
     /// Process tasks with an external program, and list or drain workers.
     #[command(subcommand, after_help = "Example:\n  codeq worker run greet -- ./greet")]
     Worker(worker::WorkerCommand),
+    /// Turn the committed rows of a PostgreSQL table into tasks, until a signal stops the relay.
+    ///
+    /// An application inserts a row in the transaction that changes its data. The relay creates one task for each row,
+    /// in the order of its ordering key, and deletes the row. If the server refuses a task, the relay stores the reason
+    /// in the column `error` and continues with the rows of other keys. Set `error` to NULL to retry the row.
+    ///
+    /// Several relays can serve a table; they take turns. A relay waits for PostgreSQL and the server while they are
+    /// unavailable. SIGINT (Ctrl-C) or SIGTERM stops it after its current request.
+    #[command(after_help = "Examples:\n  \
+        codeq relay --print-schema | psql \"$DATABASE_URL\"\n  \
+        codeq relay --database-url postgres://shop@db.example.com/shop?sslmode=require\n  \
+        codeq relay --status --max-lag 1m\n\n\
+        Exit status:\n  \
+        0  stopped by a signal\n  \
+        1  PostgreSQL refuses the first connection, or lacks the table; with --status, any failure\n  \
+        2  invalid command line or URL\n  \
+        6  with --max-lag: a row has waited longer, or is refused")]
+    Relay(Box<relay::RelayArgs>),
     /// The former name of `codeq member list`.
     #[command(hide = true)]
     Members(members::MembersArgs),
@@ -252,6 +270,7 @@ pub(crate) fn run(command: Command) -> ExitCode {
         Command::Operation(command) => operation::run(&command),
         Command::Events(args) => events::run(&args),
         Command::Worker(command) => worker::run(command),
+        Command::Relay(args) => relay::run(&args),
         Command::Completion(args) => shell::completion(&args, Cli::command()),
         Command::Man(args) => shell::man(&args, Cli::command()),
         Command::Members(args) => members::members(&args),

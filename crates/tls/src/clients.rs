@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use rustls_pki_types::ServerName;
@@ -124,7 +125,7 @@ impl ClientTls {
         ClientTls::build(&[&rustls::version::TLS13], authorities(trusted)?.0, own)
     }
 
-    fn build(
+    pub(crate) fn build(
         versions: &[&'static SupportedProtocolVersion],
         roots: Arc<RootCertStore>,
         own: Option<(&[u8], &[u8])>,
@@ -196,9 +197,14 @@ impl ClientTls {
         let roots = Arc::new(roots);
         let usual = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider()).build().map_err(unusable)?;
         let verifier = SelfSignedVerifier { trusted: certificates(trusted)?, usual };
-        let mut config = ClientTls::build(rustls::DEFAULT_VERSIONS, roots, None)?.configuration();
+        Ok(ClientTls::build(rustls::DEFAULT_VERSIONS, roots, None)?.verifying(verifier))
+    }
+
+    /// Returns the same configuration with another check of the server's certificate.
+    pub(crate) fn verifying(&self, verifier: impl ServerCertVerifier + 'static) -> ClientTls {
+        let mut config = self.configuration();
         config.dangerous().set_certificate_verifier(Arc::new(verifier));
-        Ok(ClientTls(Arc::new(config)))
+        ClientTls(Arc::new(config))
     }
 
     /// Creates a configuration that trusts no server, for a library that requires one although it does not encrypt.

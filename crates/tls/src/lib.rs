@@ -2,7 +2,7 @@
 //!
 //! Connections of codeq's own servers and clients use TLS 1.3 and trust only the configured certificate authorities.
 //! Only connections to servers of others, such as key servers, trust the system's certificate authorities
-//! ([`ClientTls::to_others`]).
+//! ([`ClientTls::to_others`]). The URL of a database chooses its own [`Verification`].
 //!
 //! A configuration can be replaced at any time. Open connections keep the configuration with which they were made.
 //!
@@ -16,12 +16,14 @@
 
 mod certificates;
 mod clients;
+mod databases;
 mod issue;
 mod peers;
 mod self_signed;
 
 pub use certificates::{Facts, Fingerprint, Unusable};
 pub use clients::{ClientTls, ServerTls};
+pub use databases::Verification;
 pub use issue::{Authority, Issued, Usage, Validity};
 pub use peers::{PeerPem, PeerTls};
 pub use rustls::Error;

@@ -95,6 +95,7 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/use/web-applications.md",
     "docs/use/testing.md",
     "docs/use/recipes.md",
+    "docs/use/relay.md",
     "docs/use/command-line.md",
     "docs/operate/install.md",
     "docs/operate/credentials.md",

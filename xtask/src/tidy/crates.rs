@@ -100,6 +100,7 @@ const HOMES: &[Home] = &[
             "http-api",
             "observe",
             "queue",
+            "relay",
             "service",
             "harness",
             "system-tests",

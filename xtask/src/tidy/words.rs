@@ -66,6 +66,7 @@ const FILES: Ban = Ban {
         ("crates/auth/src/issuer_client.rs", "an issuer can have its own authority, and require a token from a file"),
         ("crates/*/artifacts/files.rs", "artifacts can be files in a directory that clients share"),
         ("crates/client/src/credentials.rs", "a client can read its token from a file"),
+        ("crates/relay/src/encryption.rs", "the URL of a database names the files of its certificates"),
         ("crates/system/", "/proc has the memory and the descriptors of the process, and files get holes"),
         ("crates/*/reload.rs", "the server reloads certificates and tokens when their files change"),
         ("crates/cli/*/endpoint.rs", "a command reads its token from a file"),

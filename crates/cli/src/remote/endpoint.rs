@@ -141,6 +141,11 @@ impl EndpointArgs {
     /// # Errors
     /// An address or the token is invalid.
     pub(crate) fn client(&self, side: Side) -> Result<Client> {
+        self.client_with_patience(side, self.timeout)
+    }
+
+    /// Like [`EndpointArgs::client`], but the client retries a request for `patience`.
+    pub(crate) fn client_with_patience(&self, side: Side, patience: Duration) -> Result<Client> {
         let (mut endpoints, tls) = (self.endpoints(), self.trust.read()?);
         let is_socket = |endpoint: &String| endpoint.starts_with(SOCKET_PREFIX);
         let has_token = self.token_source(side)?.is_some();
@@ -155,7 +160,7 @@ impl EndpointArgs {
                  --tenant replaces the token"
             );
         }
-        let builder = self.builder(endpoints, tls, side)?.patience(self.timeout);
+        let builder = self.builder(endpoints, tls, side)?.patience(patience);
         Ok(self.tenant().into_iter().fold(builder, Builder::tenant).build()?)
     }
 

@@ -35,6 +35,7 @@ pub(crate) mod policy;
 pub(crate) mod queue;
 mod rate;
 mod received;
+pub(crate) mod relay;
 pub(crate) mod schedule;
 mod short_id;
 mod spelling;
