@@ -26,9 +26,11 @@ mod openapi;
 mod passes;
 mod pgo;
 mod planted;
+mod postgres;
 mod programs;
 #[cfg(test)]
 mod reference;
+mod relay;
 mod released_programs;
 mod releases;
 mod repository;
@@ -89,6 +91,10 @@ enum Command {
     Upgrade(upgrade::UpgradeArgs),
     /// Run random workflows with failures and repairs, and compare each with its sequential evaluation.
     Workflows(workflows::WorkflowsArgs),
+    /// Turn rows of a real PostgreSQL into tasks while relays, the database and the leader are killed.
+    Relay(relay::RelayArgs),
+    /// Run a command with a temporary PostgreSQL, whose URL is in DATABASE_URL. Installs PostgreSQL if it is missing.
+    Postgres(postgres::PostgresArgs),
     /// Compare the public items of the released crates with the last release.
     Semver,
     /// Compare the routes, messages, settings, commands, error codes and metrics with the last release.
@@ -153,6 +159,8 @@ fn main() -> ExitCode {
         Command::Backlog(args) => backlog::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),
         Command::Workflows(args) => workflows::run(&args),
+        Command::Relay(args) => relay::run(&args),
+        Command::Postgres(args) => postgres::run(&args),
         Command::Semver => semver::run(),
         Command::Surface(args) => surface::run(&args),
         Command::Programs(args) => released_programs::run(&args),

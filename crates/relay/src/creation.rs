@@ -76,6 +76,10 @@ fn outcome_of(Item { task, mut problem }: Item) -> Outcome {
     let path = problem.field.take().unwrap_or_default();
     let field = path.strip_prefix("tasks[").map_or(&*path, |rest| rest.split_once("].").unwrap_or_default().1);
     problem.field = (!field.is_empty()).then(|| field.into());
+    // For some codes, an item has only codeQ's short text.
+    if let Some(code) = Code::ALL.iter().find(|code| problem.detail.is_empty() && code.name() == problem.code) {
+        problem.detail = code.meaning().into();
+    }
     let reason = problem.to_string();
     match problem.status {
         _ if problem.code == Code::QueueFull.name() && field == "fairnessKey" => Outcome::KeyFull(reason),

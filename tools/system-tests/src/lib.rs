@@ -1,5 +1,5 @@
 //! Tests real clusters under load: [`faults`], [`full`], [`backlog`], [`upgrade`] and [`age`]. [`workflows`] is a
-//! property test. `docs/internals/faults.md` describes them.
+//! property test, and [`relay`] adds a [`postgres`]. `docs/internals/faults.md` describes them.
 //!
 //! `tests/system.rs` has one test for each scenario, and cargo-nextest runs them. The benchmarks of xtask use the same
 //! [`cluster`] and [`load`].
@@ -22,6 +22,8 @@ pub mod full;
 mod ledger;
 pub mod load;
 mod nodes;
+pub mod postgres;
+pub mod relay;
 pub mod upgrade;
 pub mod variables;
 pub mod workflows;

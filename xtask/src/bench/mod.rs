@@ -15,6 +15,7 @@ mod paging;
 mod peers;
 mod probe;
 mod quotas;
+mod relay;
 mod setup;
 mod shards;
 mod slow_disks;
@@ -75,6 +76,8 @@ enum Section {
     Batches,
     /// Crawl 100,000 folders with a growing batch while leaders and workers are killed, and measure other requests.
     Crawl,
+    /// Measure whether the relay keeps up with PostgreSQL, and its latency. Installs PostgreSQL if it is missing.
+    Relay,
     /// Compare this version with an earlier one.
     Earlier,
     /// Measure joins, disk replacement, restores, the records of elections, and the processor time of idle nodes.
@@ -144,6 +147,7 @@ fn measure(section: Section, bench: &Bench, args: &BenchArgs) -> Result<String> 
         Section::OtherQueue => paging::other_queue(bench, &args.sizes),
         Section::Batches => batches::batches(bench),
         Section::Crawl => crawl::crawl(bench),
+        Section::Relay => relay::relay(bench),
         Section::Earlier => earlier::earlier(bench, args.earlier.as_deref().context("--earlier is missing")?),
         Section::Operations => operations::operations(bench),
         Section::Three => three::against_one(bench),

@@ -94,6 +94,7 @@ const CLUSTERS: &[Step] = &[
     step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
     step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 1 --keys fairness --no-backup --no-replace"),
     step("workflows", "cargo xtask workflows --seeds 6"),
+    step("relay", "cargo xtask relay --quick"),
     step("age", "cargo xtask age --seeds 3 --days 20"),
 ];
 
@@ -140,6 +141,7 @@ pub(super) const RELEASE: &[Stage] = &[
             step("full", "cargo xtask full --nodes 3 --disk-mib 256"),
             step("backlog", "cargo xtask backlog --tasks 1000000"),
             step("workflows", "cargo xtask workflows --seeds 100"),
+            step("relay", "cargo xtask relay"),
         ],
         &[
             step("sdks", "cargo xtask sdks --all-releases"),
@@ -241,7 +243,7 @@ mod tests {
     /// valid arguments.
     #[test]
     fn every_check_has_a_tier() {
-        let mut called = vec!["check", "release", "explore", "nightly", "fix", "reference", "pgo"];
+        let mut called = vec!["check", "release", "explore", "nightly", "fix", "reference", "pgo", "postgres"];
         for step in repeatable().into_iter().chain(steps(BENCH)).chain(SEARCHES.iter().map(|(_, step)| *step)) {
             let Some((_, arguments)) = step.command.split_once("cargo xtask ") else { continue };
             let words = format!("xtask {arguments}").replace("$SEED", "1");
