@@ -12,19 +12,22 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import asdict, dataclass
 from typing import Any, cast
 
 from codeq import (
+    BatchResult,
     Codeq,
     Creation,
+    Dependency,
     Error,
     Fail,
     Interruption,
     Job,
     Middleware,
+    MissingResult,
     NewTask,
     Release,
     Retry,
@@ -65,12 +68,21 @@ app = client_for(None)
 worker: Worker | None = None
 stopped: Worker | None = None
 working: threading.Thread | None = None
+counts_interrupted = False
 
 
 def write(**members: object) -> None:
     """Writes a reply or an event."""
     with OUTPUT:
         print(json.dumps(members), flush=True)
+
+
+def reading(ended: Dependency | BatchResult) -> dict[str, Any]:
+    """Reads the value of a task with the accessor that fails."""
+    try:
+        return {"value": ended.require_value()}
+    except MissingResult as error:
+        return {"error": str(error)}
 
 
 def outcome(payload: dict[str, Any]) -> dict[str, Any]:
@@ -85,6 +97,13 @@ def outcome(payload: dict[str, Any]) -> dict[str, Any]:
             raise RuntimeError(error)
         case "release":
             raise Release
+        case "create":
+            return {"task": app.create(payload["queue"], payload["payload"]).id}
+        case "inputs":
+            return {name: reading(each) for name, each in current_job().task.depends_on.items()}
+        case "collect":
+            rows = current_job().batch_results(queue=payload["queues"])
+            return {"rows": [{"queue": row.queue, "parent": row.parent, "state": row.state, **reading(row)} for row in rows]}
         case "large":
             return {"text": "x" * payload["bytes"]}
         case "garble":
@@ -112,7 +131,7 @@ def log(job: Job, payload: dict[str, Any]) -> None:
 def interrupted(reason: Interruption) -> None:
     """Reports an interruption and ends the attempt."""
     write(event="interrupted", task=current_job().id, reason=reason.value)
-    raise Release if reason is Interruption.STOPPING else Retry("interrupted")
+    raise Release if reason is Interruption.STOPPING and not counts_interrupted else Retry("interrupted")
 
 
 def act(payload: dict[str, Any] = DESCRIBE) -> dict[str, Any]:
@@ -127,6 +146,11 @@ def act(payload: dict[str, Any] = DESCRIBE) -> dict[str, Any]:
             time.sleep(payload["ms"] / 1000)
         if payload["act"] == "sleep" and (reason := job.wait(payload["ms"] / 1000)):
             interrupted(reason)
+        while payload["act"] == "progress":
+            with suppress(Error):
+                job.progress(50)
+            if reason := job.wait(0.1):
+                interrupted(reason)
         return outcome(payload)
     finally:
         write(event="finished", task=job.id)
@@ -144,6 +168,11 @@ async def aact(payload: dict[str, Any] = DESCRIBE) -> dict[str, Any]:
             await asyncio.sleep(payload["ms"] / 1000)
         if payload["act"] == "sleep" and (reason := await job.await_interruption(payload["ms"] / 1000)):
             interrupted(reason)
+        while payload["act"] == "progress":
+            with suppress(Error):
+                await job.aprogress(50)
+            if reason := await job.await_interruption(0.1):
+                interrupted(reason)
         return outcome(payload)
     finally:
         write(event="finished", task=job.id)
@@ -190,7 +219,8 @@ def new_worker(members: dict[str, Any]) -> Worker:
             own.task(queue)(aact if IS_ASYNC else act)
     for each in members.get("schedules", ()):
         own.schedules.declare(each["name"], NewTask(each["queue"], each["payload"]), every=each["intervalMs"] / 1000)
-    settings: WorkerOptions = {"slots": members["slots"], "lease": members["leaseMs"] / 1000, "stop": 2}
+    settings: WorkerOptions = {"slots": members["slots"], "lease": members["leaseMs"] / 1000}
+    settings["count_interrupted"] = counts_interrupted
     if "owner" in members:
         settings["schedule_owner"] = members["owner"]
     return own.worker(members["queues"], **settings)
@@ -218,6 +248,8 @@ def options(members: dict[str, Any]) -> TaskOptions:
         found["max_attempts"] = members["maxAttempts"]
     if "key" in members:
         found["key"] = members["key"]
+    if "keyMode" in members:
+        found["key_mode"] = members["keyMode"]
     if "attemptTimeoutMs" in members:
         found["attempt_timeout"] = members["attemptTimeoutMs"] / 1000
     return found
@@ -233,7 +265,7 @@ def create(client: Codeq, members: dict[str, Any]) -> str:
 
 def run(members: dict[str, Any]) -> dict[str, object]:
     """Runs a command and returns the members of its reply."""
-    global worker, stopped, working  # noqa: PLW0603 - the subject has one worker
+    global worker, stopped, working, counts_interrupted  # noqa: PLW0603 - the subject has one worker
     match members["command"]:
         case "create" if members.get("fresh"):
             with closing(new_client(members.get("timeoutMs"))) as client:
@@ -261,6 +293,7 @@ def run(members: dict[str, Any]) -> dict[str, object]:
             app.schedules.set(members["name"], NewTask(members["queue"], members["payload"]), every=members["intervalMs"] / 1000)
             return {"ok": True}
         case "work":
+            counts_interrupted = members.get("countInterrupted", False)
             worker = new_worker(members)
             working = threading.Thread(target=work, args=[worker], daemon=True)
             working.start()
@@ -268,7 +301,7 @@ def run(members: dict[str, Any]) -> dict[str, object]:
         case "stop":
             assert worker and working
             stopped = worker
-            worker.stop(drain=members["graceMs"] / 1000)
+            worker.stop(drain=members["graceMs"] / 1000 if "graceMs" in members else None)
             working.join()
             return {"ok": True}
         case other:

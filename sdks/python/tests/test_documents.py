@@ -60,7 +60,10 @@ def test_the_other_snippets(server: Server, monkeypatch: pytest.MonkeyPatch) -> 
         assert re.search(r"order 100015\n.* WARNING shop: the card", module.app.logs(charged).logs[0].text)
         assert module.order.call(7) == "receipt-7"
         until(lambda: module.app.batches.get(module.crawl.id).state == "SUCCEEDED", "the crawl has ended")
-        assert module.app.wait(next(iter(module.app.batches.tasks(module.crawl.id))).task_id).result == {"value": 9}
+        assert [row.value for row in module.app.batches.results(module.crawl.id, queue="total", final=True)] == [9]
+        nightly = module.app.schedules.run("plan", "nightly").batch_id
+        until(lambda: module.app.batches.get(nightly).state == "SUCCEEDED", "the scheduled crawl has ended")
+        assert [row.value for row in module.app.batches.results(nightly, queue="total", final=True)] == [9]
     with module.app.testing():
         assert module.write_report.call(module.Report(7, module.date(2030, 1, 31))) == "7-2030-01.pdf"
         assert module.import_file.call("a.csv") == 1

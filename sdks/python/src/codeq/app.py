@@ -64,6 +64,8 @@ class WorkerOptions(TypedDict, total=False):
     """The name of the worker at the server. Default: `HOST:PID`."""
     schedule_owner: str
     """The name under which the worker declares all schedules of the application. The server deletes the owner's other ones."""
+    count_interrupted: bool
+    """Whether an attempt that the stop aborts fails, as after a crash. Default: the attempt does not count."""
 
 
 class Codeq(Tasks):

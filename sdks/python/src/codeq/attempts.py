@@ -171,10 +171,11 @@ def _extend_once(calls: Calls, tasks: Sequence[Task], lease: float, limit: float
     return [Extended.parse(item) if item.get("ok") else Problem.of(item).as_error() for item in items]
 
 
-def progress(calls: Calls, task: Task, percent: float, text: str) -> Flow[None]:
-    """Records the progress of a claimed task. Its lease keeps its length."""
+def progress(calls: Calls, task: Task, percent: float, text: str) -> Flow[bool]:
+    """Records the progress of a claimed task, and returns whether a client has cancelled it. Its lease keeps its length."""
     members = {"leaseToken": task.lease_token, "extendSeconds": task.lease, "progress": math.floor(percent), "progressText": text}
-    yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/heartbeat", dump(members)))
+    answer = yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/heartbeat", dump(members)))
+    return bool(answer.json().get("cancelRequested"))
 
 
 def save_request(task: Task, name: str, text: bytes) -> Request:

@@ -17,6 +17,7 @@ from .hooks import Creation, Middleware
 from .options import NewTask
 from .session import Keys
 from .task import Task
+from .task_rules import with_field
 
 T = TypeVar("T")
 
@@ -32,12 +33,21 @@ def surrounded(middleware: Sequence[Middleware], tasks: list[NewTask], send: Cal
     """Runs a creation inside the middleware."""
     creation = Creation(tasks)
     if not middleware:
-        return (yield from send(creation))
+        return (yield from _naming_field(creation, send))
     with ExitStack() as stack:
         for each in middleware:
             stack.enter_context(each.around_create(creation))
-        return (yield from send(creation))
+        return (yield from _naming_field(creation, send))
     raise RuntimeError("a middleware has suppressed the error of a creation")
+
+
+def _naming_field(creation: Creation, send: Callable[[Creation], Flow[T]]) -> Flow[T]:
+    try:
+        return (yield from send(creation))
+    except Refused as refusal:
+        if (named := with_field(refusal, creation.tasks)) is refusal:
+            raise
+        raise named from None
 
 
 def create(calls: Calls, creation: Creation, renewals: int = RENEWALS_MAX) -> Flow[Task]:
@@ -105,6 +115,7 @@ def create_many(calls: Calls, creation: Creation) -> Flow[list[Task | Error]]:
             if start == 0:
                 raise first
             results += [Unavailable(f"not sent, because an earlier request failed: {first}")] * (len(tasks) - len(results))
+    results = [with_field(each, [task]) if isinstance(each, Refused) else each for each, task in zip(results, tasks, strict=True)]
     creation.created += [result for result in results if isinstance(result, Task)]
     if errors := [result for result in results if isinstance(result, Error)]:
         log.error("the creation of %d of %d tasks failed; the first error: %s", len(errors), len(results), errors[0])
@@ -117,6 +128,8 @@ def _text(task: NewTask) -> bytes:
         members.pop("idempotencyKey", None)
         if "idempotencyMode" in members:
             members["idempotencyKey"] = secrets.token_hex(16)  # The keys of sessions have no mode.
+            if (mode := members["idempotencyMode"]) != "window":
+                _warn_of_missing_key(task.queue, str(mode))
     return dump(members)
 
 
@@ -156,3 +169,8 @@ def _is_unanswered(result: Task | Error) -> bool:
 @functools.lru_cache(256)
 def _warn_once(queue: str, field: str, detail: str) -> None:
     log.warning("the server changed %s of a task of the queue %s: %s", field, queue, detail)
+
+
+@functools.lru_cache(256)
+def _warn_of_missing_key(queue: str, mode: str) -> None:
+    log.warning("key_mode %r has no effect without a key, so each call creates a task in the queue %s; pass key too", mode, queue)

@@ -21,7 +21,7 @@ from .convert import Mismatch
 from .dependencies import OmittedResults, has_omitted
 from .errors import Error
 from .hooks import Middleware
-from .job import Fail, Job, Release, Retry
+from .job import Fail, Job, Release, Retry, Stopped
 from .options import seconds
 from .task import Task
 
@@ -178,7 +178,7 @@ def _failed(job: Job, error: BaseException) -> Outcome:
             return failure(task, error, Report(task, error=reason, retry=True))
         delay = max(delay, 0)
     if isinstance(error, Release):
-        return Outcome(None, delay=delay or 0)
+        return Outcome(None, error if isinstance(error, Stopped) else None, delay or 0)
     return failure(task, error, Report(task, error=_text(error), retry=True, delay=delay))
 
 

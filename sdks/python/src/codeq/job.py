@@ -80,6 +80,10 @@ class Release(Exception):
         self.after = seconds(after)
 
 
+class Stopped(Release):
+    """The stop of the worker has ended a function. The option `count_interrupted` decides whether the attempt counts."""
+
+
 class Job:
     """A task in progress. Handlers get it from `current_job`."""
 
@@ -143,13 +147,24 @@ class Job:
     def progress(self, percent: float, text: str = "") -> None:
         """Records the progress of the task, which clients see: 0 to 100 percent, and a remark.
 
-        Raises `Error` if the server does not accept it. The handler can ignore that.
+        If the task was cancelled or its lease is lost, `interruption` shows that after the call.
+        Raises `Error` if the server does not accept the report. The handler can ignore that.
         """
-        self.app._transport.drive(attempts.progress(self.app._calls, self.task, percent, text))
+        self.app._transport.drive(self._progress(percent, text))
 
     async def aprogress(self, percent: float, text: str = "") -> None:
         """Like `progress`, for handlers with `async def`."""
-        await self.app._transport.adrive(attempts.progress(self.app._calls, self.task, percent, text))
+        await self.app._transport.adrive(self._progress(percent, text))
+
+    def _progress(self, percent: float, text: str) -> Flow[None]:
+        try:
+            if (yield from attempts.progress(self.app._calls, self.task, percent, text)):
+                self.interrupt(Interruption.CANCELLED)
+        except Refused as refusal:
+            # After its time limit, the worker has ended the lease itself.
+            if refusal.code in attempts.LEASE_LOST and self._interruption is not Interruption.TIMED_OUT:
+                self.interrupt(Interruption.LEASE_LOST)
+            raise
 
     def log(self, text: object) -> None:
         """Adds a line to the log of this attempt, which the server stores. Never fails, and does not wait for the server.
@@ -298,11 +313,13 @@ class Job:
             self.app._children(self.task, key, when_full, self._deadline).add_batch(tasks, options, batch_key)
         )
 
-    def batch_results(self, *, children: bool = False, final: bool = False) -> Listing[BatchResult]:
+    def batch_results(
+        self, *, queue: str | Sequence[str] | None = None, children: bool = False, final: bool = False
+    ) -> Listing[BatchResult]:
         """Lists the ended tasks of the batch of this task, like `Batches.results`."""
         if self.task.batch_id is None:
             raise Refused(Problem(409, "not_in_batch", f"task {self.id} belongs to no batch", definite=True))
-        return self.app.batches.results(self.task.batch_id, children=children, final=final)
+        return self.app.batches.results(self.task.batch_id, queue=queue, children=children, final=final)
 
 
 def _check_name(name: str) -> None:

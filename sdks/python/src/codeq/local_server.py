@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import math
 import os
 import subprocess
@@ -13,8 +15,15 @@ from datetime import timedelta
 from .app import Codeq
 from .calls import Calls
 from .http import Http, Tokens
+from .local_workers import wait_until_idle
 from .options import seconds
 
+log = logging.getLogger("codeq")
+
+STILL_BUSY = (
+    "the clock advances while the workers of %s are busy, so a lease can end and its task can run again; pass a longer `wait`, "
+    "use aadvance in the event loop of a worker, or pass wait=0 if that is intended"
+)
 EXIT_WAIT = 10.0
 """Time in seconds that the server has to end. Then it is killed: a forked process may keep its standard input open."""
 
@@ -64,10 +73,16 @@ class LocalServer:
         finally:
             app._calls, app._transport = previous
 
-    def advance(self, length: float | timedelta) -> None:
-        """Moves the server's clock forward, and returns when all that became due is applied. A number is in seconds."""
+    def advance(self, length: float | timedelta, *, wait: float = 10) -> None:
+        """Moves the server's clock forward, and returns when all that became due is applied. A number is in seconds.
+
+        It first waits until the workers in this process have finished their running and ready tasks, because the step would end
+        their leases. After `wait` seconds, it logs a warning and advances nevertheless. With 0, it neither waits nor warns.
+        """
         if not 0 <= seconds(length) < math.inf:
             raise ValueError(f"cannot advance the clock by {length}; pass a finite time of at least zero")
+        if wait and self._process.poll() is None and (busy := wait_until_idle(self.client, wait)):
+            log.warning(STILL_BUSY, ", ".join(busy))
         assert self._process.stdin
         answer = ""
         with self._lock, suppress(OSError, ValueError):  # The server has ended, or was closed.
@@ -75,6 +90,10 @@ class LocalServer:
             answer = self._read_line()
         if answer != "ok":
             raise RuntimeError(f"cannot advance the clock: {answer.removeprefix('error: ') or 'the server has ended'}")
+
+    async def aadvance(self, length: float | timedelta, *, wait: float = 10) -> None:
+        """The asyncio version of `advance`. A worker in the same event loop continues while it waits."""
+        await asyncio.to_thread(self.advance, length, wait=wait)
 
     def close(self) -> None:
         """Ends the server."""

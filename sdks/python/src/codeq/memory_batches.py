@@ -27,6 +27,8 @@ class Member:
     task: Json | None = None
     child: MemoryBatch | None = None
     is_cancelled: bool = False
+    parent: int | None = None
+    """The number of the task that has added it."""
 
     @property
     def state(self) -> str:
@@ -58,12 +60,12 @@ class MemoryBatch:
             return "OPEN"
         return "RUNNING" if "ACTIVE" in states else "SUCCEEDED" if states <= {"COMPLETED"} else "FAILED"
 
-    def add(self, tasks: list[Json]) -> None:
+    def add(self, tasks: list[Json], parent: int | None = None) -> None:
         """Adds all tasks, or raises `Refused`."""
         added: list[Member] = []
         names = {member.new["name"]: member for member in self.members if "name" in member.new}
         for new in tasks:
-            member = Member(new)
+            member = Member(new, parent=parent)
             for given in new.get("dependsOn", ()):
                 dependency = {"name": given} if isinstance(given, str) else given
                 if dependency["name"] not in names:
@@ -103,8 +105,8 @@ class MemoryBatches:
         self._done: dict[tuple[str, str], MemoryBatch] = {}
         """The answer to each request that has had its effect, by its route or task and its key."""
 
-    def answer(self, method: str, path: str, body: Json, key: str) -> Json | None:
-        """Answers a request for a path below `batches`. Returns `None` if the test mode lacks the route."""
+    def answer(self, method: str, path: str, body: Json, key: str, queues: list[str] | None) -> Json | None:
+        """Answers a request for a path below `batches`; `queues` selects results. Returns `None` for an unknown route."""
         name, _, action = path.partition("/")
         if not name:
             return self._once(path, key, lambda: self._new(body)) if method == "POST" else None
@@ -117,7 +119,8 @@ class MemoryBatches:
             return {"tasks": [_listed(batch, number) for number in range(len(batch.members))]}
         if (method, action) == ("GET", "results"):
             ended = [(number, each) for number, each in enumerate(batch.members) if each.state in ENDED and not each.is_final]
-            return {"results": [_listed(batch, number) | self._result(each) for number, each in ended]}
+            rows = [_listed(batch, number) | self._result(each) for number, each in ended]
+            return {"results": [row for row in rows if queues is None or row["command"] in queues]}
         return batch.view() if (method, action) == ("GET", "") else None
 
     def add_children(self, task: Json, body: Json) -> Json:
@@ -131,11 +134,12 @@ class MemoryBatches:
         def add() -> MemoryBatch:
             if task["attempts"] > 1 or "batchKey" in body or any("key" in new for new in body.get("batch", body)["tasks"]):
                 self._ignore("the keys and contents of single children, and recognises only equal calls")
+            number = next(number for number, member in enumerate(batch.members) if member.task is task)
             if "tasks" in body:
-                batch.add(body["tasks"])
+                batch.add(body["tasks"], number)
                 return batch
             child = self._new(body["batch"], parent=batch.shown["batchId"])
-            batch.members.append(Member({}, child=child))
+            batch.members.append(Member({}, child=child, parent=number))
             return child
 
         return self._once(task["id"], body["key"], add)
@@ -166,7 +170,8 @@ class MemoryBatches:
         return {"name": member.new["name"], "taskId": member.task["id"] if member.task else "", **state, **self._result(member)}
 
     def _result(self, member: Member) -> Json:
-        return {"result": self._records[member.task["id"]]["result"]} if member.task and member.state == "COMPLETED" else {}
+        record = self._records.get(member.task["id"], {}) if member.task else {}
+        return {name: record[name] for name in ("result", "error") if name in record}
 
     def _once(self, scope: str, key: str, change: Callable[[], MemoryBatch]) -> Json:
         if (scope, key) not in self._done:
@@ -196,6 +201,8 @@ def _listed(batch: MemoryBatch, number: int) -> Json:
         "number": number,
         "name": member.new.get("name"),
         "state": member.state,
+        "command": member.new.get("command"),
+        "parent": member.parent,
         "taskId": member.task["id"] if member.task else None,
         "childBatchId": member.child.shown["batchId"] if member.child else None,
         "dependsOn": [batch.members.index(each) for each, _ in member.dependencies],

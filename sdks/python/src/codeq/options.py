@@ -27,12 +27,13 @@ class Backoff:
     """Maximum delay; a number is in seconds."""
 
 
-KeyMode = Literal["window", "untilEnded", "replace"]
+KeyMode = Literal["window", "untilEnded", "replace", "debounce"]
 """How long an idempotency key is bound to a task.
 
 - `window`: for a time after the creation, normally a day.
 - `untilEnded`: until the task has ended.
-- `replace`: the same, but a new task replaces one that still waits.
+- `replace`: the same, but a new task replaces one that still waits. While the task runs, a new one is discarded.
+- `debounce`: like `replace`, but while the task runs, a new one waits for it. It needs a server of version 0.6.
 """
 
 
@@ -87,7 +88,7 @@ class TaskOptions(TypedDict, total=False):
     key: str
     """Idempotency key: creating a task again with the same key returns the first task. Default: a key of the SDK."""
     key_mode: KeyMode
-    """How long the idempotency key is bound. Default: `window`."""
+    """How long the idempotency key is bound. Each mode except `window` needs a `key`. Default: `window`."""
     ordering_key: str
     """Tasks of the queue with the same ordering key run one after the other."""
     fairness_key: str

@@ -44,13 +44,25 @@ class Dependency:
     def value(self) -> Any:
         """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint.
 
-        Raises `MissingResult` if the task was skipped or its result is missing. After a failure, it is `None`.
+        Raises `MissingResult` if the task was skipped or its result is missing. After a failure, it is `None`; see `require_value`.
         """
         if self.skipped:
             raise MissingResult(f"the dependency {self.name!r} has no result: it was skipped")
         if self.result_omitted:
             raise MissingResult(f"the result of {self.name!r} is not included; read it from the results of the batch")
         return unwrapped(self.result)
+
+    def require_value(self) -> Any:
+        """Like `value`, but also raises `MissingResult` if the task has failed, is dead or was cancelled."""
+        value = self.value
+        require_completed(f"the dependency {self.name!r}", self.state, self.error)
+        return value
+
+
+def require_completed(subject: str, state: str, error: str | None) -> None:
+    """Raises `MissingResult` unless the ended task that `subject` names has completed."""
+    if state != "COMPLETED":
+        raise MissingResult(f"{subject} has no result: it is {state}{f' ({error})' if error else ''}")
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,8 @@
 """A server in the memory of the process, for tests. `Codeq.testing` creates it.
 
 It runs handlers in this process: when a test calls `TestServer.run`, or when it waits for a result. Delays are skipped.
-It follows only some rules of the server, and warns of the others. `LocalServer` starts the real one.
+It refuses invalid options like the server. It follows only some other rules, and warns of the rest.
+`LocalServer` starts the real one.
 """
 
 from __future__ import annotations
@@ -15,12 +16,12 @@ import time
 from collections.abc import Callable, Coroutine
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any
-from urllib.parse import unquote
+from urllib.parse import parse_qs, unquote
 
 from .attempts import STATE_MAX, STATE_TOO_LARGE
-from .calls import Answer, Attempt, Pause
+from .calls import Answer, Attempt, Pause, Request
 from .convert import dump
-from .errors import Refused
+from .errors import Problem, Refused
 from .execution import Execution
 from .hooks import Event, EventKind, emit
 from .job import Job, context_of
@@ -28,9 +29,10 @@ from .local_server import LocalServer
 from .logs import LogBuffer
 from .memory_batches import MemoryBatches
 from .once import Once
-from .options import FIELDS, QUEUE_NAME
+from .options import FIELDS
 from .session import PREFIX
 from .task import ENDED, Task
+from .task_rules import check_batch, check_progress, check_task
 from .transport import Transport
 
 if TYPE_CHECKING:
@@ -48,6 +50,7 @@ PAYLOAD_MAX = 1 << 20
 """Default of the server's `limits.maxPayloadBytes`."""
 RELEASES_MAX = 100
 """A test that returns a task more often than this fails, because it would never end."""
+DISCARDED = {"field": "payload", "detail": "the task with this key is running, so the new payload is discarded; use debounce"}
 
 
 class TestServer(Transport):
@@ -89,7 +92,12 @@ class TestServer(Transport):
         self._once.warn("the test mode ignores %s; codeq.testing.LocalServer has the rules of the server", what)
 
     def _can_work(self, task: dict[str, Any]) -> bool:
-        return task["state"] in ("READY", "DELAYED") and task["command"] in self._app.tasks
+        is_waiting = task["state"] in ("READY", "DELAYED") and task["command"] in self._app.tasks
+        return is_waiting and not (task.get("idempotencyMode") == "debounce" and self._has_running_rival(task))
+
+    def _has_running_rival(self, task: dict[str, Any]) -> bool:
+        running = (each for each in list(self._tasks.values()) if each["state"] == "LEASED")
+        return any((each["command"], each.get("idempotencyKey")) == (task["command"], task["idempotencyKey"]) for each in running)
 
     def _work(self, task: dict[str, Any]) -> None:
         with self._lock:
@@ -153,11 +161,17 @@ class TestServer(Transport):
 
     def send(self, attempt: Attempt) -> Answer:
         """Answers a request."""
-        request = attempt.request
-        route = request.path.partition("?")[0]
+        try:
+            return self._route(attempt.request)
+        except Refused as refusal:
+            return _answer(refusal.problem.status, _members_of(refusal.problem))
+
+    def _route(self, request: Request) -> Answer:
+        route, _, query = request.path.partition("?")
         unsupported = _problem(404, "route_not_found", f"the test mode does not support {request.method} {route}")
         body = json.loads(request.body) if request.body else {}
         if request.method == "PUT" and route.startswith((SCHEDULES, OWNERS)):
+            _check_schedules(route, body)
             self._ignore("schedules")
             return _answer(200, _as_set(route, body))
         for option, member in (("on_redrive", "onRedrive"), ("when_full", "whenFull")):
@@ -167,7 +181,10 @@ class TestServer(Transport):
             if "include=" in request.path:
                 self._ignore("the options children and final of results")
             below, key = route.removeprefix(BATCHES).strip("/"), (request.headers or {}).get("Idempotency-Key", "")
-            return self._of_batches(lambda: self._batches.answer(request.method, below, body, key)) or unsupported
+            if "tasks" in body:
+                check_batch(body)
+            queues = parse_qs(query).get("command")
+            return self._of_batches(lambda: self._batches.answer(request.method, below, body, key, queues)) or unsupported
         path = route.removeprefix(TASKS).strip("/")
         if (
             not route.startswith(TASKS)
@@ -177,7 +194,8 @@ class TestServer(Transport):
             return unsupported
         if request.method == "POST" and path in ("", "batch"):
             with self._lock:
-                created = [self._create(task) for task in (body["tasks"] if path else [body])]
+                tasks = body["tasks"] if path else [body]
+                created = [self._create(task, f"tasks[{place}]." if path else "") for place, task in enumerate(tasks)]
             return _answer(200, {"results": created}) if path else _single(created[0])
         name, _, action = path.partition("/")
         task = self._tasks.get(unquote(name))
@@ -197,6 +215,7 @@ class TestServer(Transport):
         if action == "save":
             return self._save(task, body["state"])
         if action == "children":
+            check_batch(body.get("batch", body))
             return self._of_batches(lambda: self._batches.add_children(task, body)) or unsupported
         if action == "cancel":
             if task["state"] in ENDED:
@@ -205,7 +224,9 @@ class TestServer(Transport):
                 self._ignore("that a running task is only asked to stop")
             self._end(task, "CANCELLED", error=body.get("reason", ""))
         elif action == "heartbeat":
+            check_progress(body)
             task |= {"progress": body["progress"], "progressText": body["progressText"]}
+            return _answer(200, {"cancelRequested": task["state"] == "CANCELLED"})
         elif action.startswith("artifacts/"):
             content = self._files.get((task["id"], unquote(action)))
             return _problem(404, "artifact_not_found", "the task has no such artifact") if content is None else Answer(200, content)
@@ -218,11 +239,8 @@ class TestServer(Transport):
         return self.send(attempt)
 
     def _of_batches(self, answer: Callable[[], dict[str, Any] | None]) -> Answer | None:
-        try:
-            with self._lock:
-                members = answer()
-        except Refused as refusal:
-            return _problem(refusal.problem.status, refusal.code, refusal.problem.text)
+        with self._lock:
+            members = answer()
         return None if members is None else _answer(200, members)
 
     def _save(self, task: dict[str, Any], changes: dict[str, Any]) -> Answer:
@@ -233,19 +251,24 @@ class TestServer(Transport):
             task["savedState"] = state
         return _answer(200, {"ok": True})
 
-    def _create(self, new: dict[str, Any]) -> dict[str, Any]:
-        queue, key = str(new["command"]), (new["command"], new["idempotencyKey"])
-        if not QUEUE_NAME.fullmatch(queue):
-            return {"status": 400, "code": "invalid_command", "error": f"invalid queue name {queue!r}", "definite": True}
+    def _create(self, new: dict[str, Any], prefix: str) -> dict[str, Any]:
+        try:
+            check_task(new, prefix)
+        except Refused as refusal:
+            return _members_of(refusal.problem)
+        key = new["command"], new["idempotencyKey"]
         first, mode = self._tasks.get(self._keys.get(key, "")), new.get("idempotencyMode", "window")
         if first and mode == "window" and first["payload"] != new["payload"]:
             return {"status": 409, "code": "idempotency_conflict", "error": "the key belongs to another payload", "definite": True}
         if first and mode == "window" and self._requests[first["id"]] != new:
             self._ignore("that a repeated key has other options")
         if first and (mode == "window" or first["state"] not in ENDED):
-            if mode != "replace" or first["state"] == "LEASED":
+            if mode in ("replace", "debounce") and first["state"] != "LEASED":
+                self._end(first, "CANCELLED", error="REPLACED")
+            elif mode == "replace":
+                return {"task": first | {"warnings": [DISCARDED]}}
+            elif mode != "debounce":
                 return {"task": first}
-            self._end(first, "CANCELLED", error="REPLACED")
         task = self._enqueue(new)
         if new["idempotencyKey"].startswith(PREFIX):
             del task["idempotencyKey"]  # As at the server, a task does not show the key of a session.
@@ -289,6 +312,14 @@ def _finish(result: Coroutine[Any, Any, Any]) -> Any:
     return outcome[0]
 
 
+def _check_schedules(route: str, body: dict[str, Any]) -> None:
+    """Checks the task of a schedule, or the tasks in the list of an owner."""
+    if route.startswith(SCHEDULES):
+        check_task({"command": unquote(route.split("/")[-2]), **body["task"]}, "task.")
+    for place, schedule in enumerate(body.get("schedules", ())):
+        check_task({"command": schedule["command"], **schedule["task"]}, f"schedules[{place}].task.")
+
+
 def _as_set(route: str, body: dict[str, Any]) -> dict[str, Any]:
     """Returns the answer to a schedule, or to the list of an owner, that never runs."""
     *_, queue, name = map(unquote, route.split("/"))
@@ -314,4 +345,8 @@ def _single(created: dict[str, Any]) -> Answer:
 
 
 def _problem(status: int, code: str, text: str) -> Answer:
-    return _answer(status, {"status": status, "code": code, "detail": text, "definite": True})
+    return _answer(status, _members_of(Problem(status, code, text, definite=True)))
+
+
+def _members_of(problem: Problem) -> dict[str, Any]:
+    return {"status": problem.status, "code": problem.code, "detail": problem.text, "field": problem.field, "definite": True}

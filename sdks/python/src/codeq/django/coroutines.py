@@ -9,11 +9,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from ..job import Interruption, Release, Retry, current_job
+from ..job import Interruption, Retry, Stopped, current_job
 
 
 async def until_interrupted(call: Callable[[], Awaitable[Any]]) -> Any:
-    """Awaits `call`. If an interruption of the current job ends it, raises `Release` or `Retry`."""
+    """Awaits `call`. If an interruption of the current job ends it, raises `Stopped` or `Retry`."""
     job, running = current_job(), asyncio.current_task()
     assert running
 
@@ -26,7 +26,7 @@ async def until_interrupted(call: Callable[[], Awaitable[Any]]) -> Any:
         return await call()
     except asyncio.CancelledError:
         if job.interruption is Interruption.STOPPING:
-            raise Release from None
+            raise Stopped from None
         if job.interruption:
             # The server ends a cancelled task instead of retrying it. `Fail` would give it the state `FAILED`.
             raise Retry(f"the worker has stopped the coroutine ({job.interruption.value})") from None

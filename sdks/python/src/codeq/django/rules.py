@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 import os
-import re
 import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -16,10 +15,7 @@ from datetime import timedelta
 from django.core.exceptions import ImproperlyConfigured
 
 from ..options import Backoff
-
-DAY = 86_400
-POLICIES = ("fixed", "linear", "exponential", "exp_equal_jitter", "exp_full_jitter")
-LABEL_NAME = re.compile(r"[A-Za-z0-9._/-]{1,128}")
+from ..task_rules import DAY, LABEL_NAME, POLICIES
 
 
 @dataclass(frozen=True)

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from ..calls import Flow
 from ..convert import unwrapped
 from ..creation import surrounded
-from ..errors import MissingResult
+from ..errors import MissingResult, Problem, Refused
 from ..hooks import Creation
 from ..options import NewTask, OnRedrive, SavedState, WhenFull
 from ..parts import Part, asplit, split
-from ..task import ServerWarning
+from ..task import ServerWarning, require_completed
 from .base import Listing, Routes, both, named, path, read
 from .filter import CURRENT, parameters
 from .operations import Operation, redrive_members, start
@@ -152,12 +152,16 @@ class BatchResult:
     error: str | None = None
     skipped: bool = False
     """Whether the batch continues without it. Its state is `CANCELLED`."""
+    queue: str | None = named("command", default=None)
+    """`None` for a child batch, and with a server before 0.6."""
+    parent: int | None = None
+    """The number of the task that has added it."""
 
     @property
     def value(self) -> Any:
         """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint.
 
-        Raises `MissingResult` if the task was skipped or its result is missing. After a failure, it is `None`.
+        Raises `MissingResult` if the task was skipped or its result is missing. After a failure, it is `None`; see `require_value`.
         """
         if self.skipped or self.no_result:
             why = "it was skipped" if self.skipped else "it is a child batch without a final task"
@@ -165,6 +169,15 @@ class BatchResult:
         if self.result_omitted:
             raise MissingResult(f"the server no longer keeps the result of task number {self.number} of the batch")
         return unwrapped(self.result)
+
+    def require_value(self) -> Any:
+        """Like `value`, but raises `MissingResult` for each task without a result, such as a failed, dead or cancelled one."""
+        value = self.value
+        subject = f"task number {self.number} of the batch{f' (queue {self.queue})' if self.queue else ''}"
+        require_completed(subject, self.state, self.error)
+        if self.child_batch_id and self.result is None:
+            raise MissingResult(f"{subject} is a child batch; list the results with children=True")
+        return value
 
 
 class BatchOptions(TypedDict, total=False):
@@ -347,14 +360,24 @@ class Batches(Routes):
         """Lists the tasks of a batch in their order."""
         return self._list(path("batches", batch, "tasks"), "tasks", functools.partial(read, BatchMember))
 
-    def results(self, batch: str, *, children: bool = False, final: bool = False) -> Listing[BatchResult]:
+    def results(
+        self, batch: str, *, queue: str | Sequence[str] | None = None, children: bool = False, final: bool = False
+    ) -> Listing[BatchResult]:
         """Lists the ended tasks of a batch in their order.
 
+        `queue` selects the tasks of these queues, and no child batches; a server before 0.6 causes `Refused`.
         `children` adds the results of child batches. `final` adds the tasks with `after_all` and those that depend on one.
         """
         include = ",".join(name for name, is_wanted in (("children", children), ("final", final)) if is_wanted)
-        query = {"limit": PAGE_MAX, "include": include or None}
-        return self._list(path("batches", batch, "results"), "results", functools.partial(read, BatchResult), query)
+        query = {"limit": PAGE_MAX, "include": include or None, **({} if queue is None else parameters({"queue": queue}))}
+
+        def read_result(members: dict[str, Any]) -> BatchResult:
+            if queue is not None and "command" not in members:
+                text = "the server has ignored the queue of the results; this filter needs codeq 0.6"
+                raise Refused(Problem(400, "invalid_filter", text, definite=True, field="command"))
+            return read(BatchResult, members)
+
+        return self._list(path("batches", batch, "results"), "results", read_result, query)
 
 
 class Upload:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import logging
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -18,8 +19,14 @@ if TYPE_CHECKING:
 
     from ..app import Codeq
 
+log = logging.getLogger("codeq")
+
 UPGRADING = "upgrade_in_progress"
 """The code with which a cluster refuses a feature that one of its members lacks."""
+SUPERSEDED = (
+    "the schedules of %s are unchanged, because a newer list has superseded this one; to roll back, repeat the call when the newer "
+    "list has not been declared for 2 minutes, or run a worker with schedule_owner"
+)
 
 
 class Timing(TypedDict, total=False):
@@ -127,7 +134,16 @@ class Schedules(Routes):
         return stored
 
     def _set_owned(self, owner: str) -> Flow[Declaration]:
-        """Sets all declared schedules as those of `owner`, and deletes its other ones, unless a newer list is in effect."""
+        """Sets all declared schedules as those of `owner`, and deletes its other ones, unless a newer list is in effect.
+
+        In that case, it logs a warning. Only a worker with `schedule_owner` repeats its list, which a rollback needs.
+        """
+        declaration = yield from self._declare_owned(owner)
+        if not declaration.in_effect:
+            log.warning(SUPERSEDED, owner)
+        return declaration
+
+    def _declare_owned(self, owner: str) -> Flow[Declaration]:
         listed = [{"command": queue, "name": name, **members} for (queue, name), members in sorted(self._declared.items())]
         answer = yield from self._send("PUT", path("schedule-owners", owner), {"schedules": listed}, final_codes=[UPGRADING])
         return read(Declaration, answer)
@@ -158,6 +174,7 @@ class Schedules(Routes):
 
     set_declared, aset_declared = both(_set_declared)
     set_owned, aset_owned = both(_set_owned)
+    _arepeat_owned = both(_declare_owned)[1]
     set, aset = both(_set)
     get, aget = both(_get)
     delete, adelete = both(_delete)

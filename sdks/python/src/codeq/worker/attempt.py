@@ -19,7 +19,7 @@ from ..execution import Outcome, failure, release_for_capacity
 from ..function import TaskFunction
 from ..hooks import Event, EventKind, emit
 from ..http.waiting import resolve
-from ..job import Interruption, Job
+from ..job import Interruption, Job, Stopped
 from ..task import Task
 from .leases import Held, Leases
 from .logs import FINISH_MAX, Logs
@@ -122,14 +122,14 @@ class Attempts:
             for job in call.jobs:
                 self._interrupt(call, job, Interruption.STOPPING)
 
-    def release_all(self) -> None:
-        """Aborts the running functions and returns their tasks."""
+    def abort_all(self) -> None:
+        """Aborts the running functions, because the worker stops."""
         for call in list(self.calls):
-            self._give_up(call, [Outcome(None) for _ in call.jobs])
+            self._give_up(call, [Outcome(None, Stopped()) for _ in call.jobs])
 
     def close(self) -> None:
         """Gives up all tasks."""
-        self.release_all()
+        self.abort_all()
         for running in self.open:
             running.cancel()
         self._logs.close()
@@ -221,6 +221,8 @@ class Attempts:
     async def _settle(self, held: Held, outcome: Outcome | None, ended: float) -> None:
         task = held.job.task
         kind: EventKind = "lost"
+        if outcome and isinstance(outcome.error, Stopped):
+            outcome = self._after_stop(task, outcome.error)
         error = outcome.error if outcome else None
         if last_lines := self._logs.finish(held.job):
             # The outcome must still reach the server within the `attempt_timeout`.
@@ -241,6 +243,11 @@ class Attempts:
         self._leases.remove(held)
         del self._held[id(task)]
         self._note(kind, held, error, ended - held.received)
+
+    def _after_stop(self, task: Task, stopped: Stopped) -> Outcome:
+        if not self._settings.count_interrupted:
+            return Outcome(None)
+        return failure(task, stopped, Report(task, error="the worker has stopped before the function finished", retry=True))
 
     async def _release(self, task: Task, delay: float) -> None:
         if self.last_claims:

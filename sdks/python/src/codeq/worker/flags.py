@@ -29,8 +29,11 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         parser.add_argument(
             f"--{name.replace('_', '-')}", type=kind, metavar=value, help=f"{text} (default: {default})" if default else text
         )
+    text = "fail the attempts that a stop aborts, instead of returning their tasks"
+    parser.add_argument("--count-interrupted", action="store_true", default=None, help=text)
 
 
 def given(arguments: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the options whose flags the user has passed."""
-    return {name: arguments[name] for name, *_ in OPTIONS if arguments[name] is not None}
+    names = [name for name, *_ in OPTIONS] + ["count_interrupted"]
+    return {name: arguments[name] for name in names if arguments[name] is not None}

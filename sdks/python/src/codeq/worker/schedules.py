@@ -41,7 +41,7 @@ async def keep_owned(schedules: Schedules, owner: str) -> None:
         rest = min(2 * rest, PAUSE_MAX)
         try:
             try:
-                rest = (await schedules.aset_owned(owner)).renew_after
+                rest = (await schedules._arepeat_owned(owner)).renew_after
             except Refused as refusal:
                 if refusal.code not in ("route_not_found", "method_not_allowed", UPGRADING):
                     raise

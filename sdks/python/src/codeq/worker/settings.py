@@ -24,6 +24,7 @@ class Settings:
     max_tasks: int | None = None
     instance: str | None = None
     schedule_owner: str | None = None
+    count_interrupted: bool = False
 
     def __post_init__(self) -> None:
         if self.slots < 1 or self.lease <= 0:

@@ -1,7 +1,8 @@
 """The life of a worker: its start, its event loop and its stop.
 
 **Stopping** has three phases. First the worker claims no more tasks, and running functions can finish. Then it asks the
-remaining functions to stop. Finally it aborts them and returns their tasks. The worker extends leases during all phases.
+remaining functions to stop. Finally it aborts them, and returns their tasks or, with `count_interrupted`, fails their attempts.
+The worker extends leases during all phases.
 If an operator **drains** the worker, the first phase has no time limit until the worker is also stopped.
 """
 
@@ -16,6 +17,7 @@ from collections.abc import Collection, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
+from .. import local_workers
 from ..attempts import Claimant
 from ..errors import Error, Refused
 from ..function import TaskFunction
@@ -40,9 +42,9 @@ CLAIM_END = 5.0
 REPORT_END = 5.0
 """Time in seconds for which it waits for the answers to its last reports."""
 SCHEDULE_ADVICE = (
-    "a worker with declared schedules needs a token that can both set schedules and claim tasks: give it a producer's token and "
-    "enable auth.allowProducerAsWorker at the server, or declare the schedules only in a producer, which calls "
-    "app.schedules.set_declared()"
+    "a worker with declared schedules needs a token that can both set schedules and claim tasks: give it the application.token of "
+    "`codeq credentials create`, or a producer's token with auth.allowProducerAsWorker at the server, or declare the schedules "
+    "only in a producer, which calls app.schedules.set_declared()"
 )
 
 
@@ -120,11 +122,11 @@ class Worker:
     def __enter__(self) -> Worker:
         """Processes tasks in a background thread until the block ends."""
 
-        def run() -> None:
-            with self._keeping_error():
+        def run(registration: contextlib.ExitStack) -> None:
+            with registration, self._keeping_error():
                 self.run()
 
-        self._background = threading.Thread(target=run, name="codeq-worker", daemon=True)
+        self._background = threading.Thread(target=run, args=[self._register(None)], name="codeq-worker", daemon=True)
         self._background.start()
         return self
 
@@ -139,11 +141,11 @@ class Worker:
     async def __aenter__(self) -> Worker:
         """Processes tasks in the running event loop until the block ends."""
 
-        async def run() -> None:
-            with self._keeping_error():
+        async def run(registration: contextlib.ExitStack) -> None:
+            with registration, self._keeping_error():
                 await self.arun()
 
-        self._task = asyncio.create_task(run(), name="codeq-worker")
+        self._task = asyncio.create_task(run(self._register(asyncio.get_running_loop())), name="codeq-worker")
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
@@ -154,6 +156,10 @@ class Worker:
         await self._task
         if self._error and error is None:
             raise self._error
+
+    def _register(self, loop: asyncio.AbstractEventLoop | None) -> contextlib.ExitStack:
+        """Makes the worker known to test servers until the result is closed. A block does so before its first statement."""
+        return local_workers.register(self._app, self._functions, loop)
 
     @contextlib.contextmanager
     def _keeping_error(self) -> Iterator[None]:
@@ -177,6 +183,10 @@ class Worker:
 
     async def arun(self) -> Summary:
         """Processes tasks until `stop` is called or the worker is drained. A cancellation returns the running tasks."""
+        with self._register(asyncio.get_running_loop()):
+            return await self._work()
+
+    async def _work(self) -> Summary:
         app, settings = self._app, self._settings
         with self._lock:
             if self._stops:
@@ -231,7 +241,7 @@ class Worker:
             await _all_done(attempts.open, drain, hurry)
             attempts.interrupt_all()
             await _all_done(attempts.open, stop)
-            attempts.release_all()
+            attempts.abort_all()
             await answered
             await _all_done(attempts.open, max(stop, REPORT_END))
         finally:
