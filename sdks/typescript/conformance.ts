@@ -3,22 +3,30 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import {
+  type BatchResult,
   Codeq,
   CodeqError,
   CreateManyError,
   type DeclaredSchedule,
+  type Dependency,
   type Item,
   type Job,
   many,
   PermanentError,
   ReleaseError,
+  requireResult,
   RetryError,
   TaskError,
   type Worker,
 } from "codeq";
 
 interface Payload {
-  act: "return" | "fail" | "retry" | "throw" | "release" | "sleep" | "hang" | "large" | "garble" | "describe" | "nothing";
+  act:
+    | "return" | "fail" | "retry" | "throw" | "release" | "sleep" | "hang" | "large" | "garble" | "describe" | "nothing"
+    | "progress" | "create" | "inputs" | "collect";
+  queue?: string;
+  queues?: string[];
+  payload?: unknown;
   value?: unknown;
   error?: string;
   afterMs?: number;
@@ -37,6 +45,7 @@ interface Command {
   delayMs?: number;
   maxAttempts?: number;
   key?: string;
+  keyMode?: "debounce";
   attemptTimeoutMs?: number;
   traceParent?: string;
   timeoutMs?: number;
@@ -48,7 +57,8 @@ interface Command {
   slots: number;
   many?: number;
   leaseMs: number;
-  graceMs: number;
+  graceMs?: number;
+  countInterrupted?: boolean;
   fresh?: boolean;
   owner?: string;
   schedules?: DeclaredSchedule[];
@@ -79,6 +89,14 @@ function write(message: object): void {
   process.stdout.write(`${JSON.stringify(message)}\n`);
 }
 
+function reading(ended: Dependency | BatchResult): object {
+  try {
+    return { value: requireResult(ended) };
+  } catch (error) {
+    return { error: CodeqError.from(error).message };
+  }
+}
+
 /** Does what the payload asks for. */
 async function act(payload: Payload, job: Job): Promise<unknown> {
   const error = payload.error ?? "";
@@ -98,6 +116,22 @@ async function act(payload: Payload, job: Job): Promise<unknown> {
       return payload.value;
     case "hang":
       return sleep(payload.ms);
+    case "progress":
+      for (;;) {
+        await job.progress(50).catch(() => undefined);
+        await sleep(100, undefined, { signal: job.signal });
+      }
+    case "create":
+      return { task: (await codeq.create(payload.queue ?? "", payload.payload)).id };
+    case "inputs":
+      return Object.fromEntries(job.dependsOn.map((each) => [each.name, reading(each)]));
+    case "collect": {
+      const rows = [];
+      for await (const row of job.batchResults({ queue: payload.queues })) {
+        rows.push({ queue: row.command, parent: row.parent, state: row.state, ...reading(row) });
+      }
+      return { rows };
+    }
     case "large":
       return { text: "x".repeat(payload.bytes ?? 0) };
     case "garble":
@@ -162,7 +196,8 @@ async function run(command: Command): Promise<object> {
   switch (command.command) {
     case "create": {
       const trace = traceParent === undefined ? undefined : { parent: traceParent };
-      const options = { priority, delayMs, maxAttempts, idempotencyKey: key, attemptTimeoutMs, trace, retryMs: timeoutMs };
+      const keyed = { idempotencyKey: key, idempotencyMode: command.keyMode };
+      const options = { priority, delayMs, maxAttempts, ...keyed, attemptTimeoutMs, trace, retryMs: timeoutMs };
       await using fresh = command.fresh ? new Codeq() : undefined;
       return { task: (await (fresh ?? codeq).create(queue, command.payload, options)).id };
     }
@@ -187,10 +222,10 @@ async function run(command: Command): Promise<object> {
       await codeq.schedules.set(queue, command.name, command.payload, { intervalMs: command.intervalMs });
       return { ok: true };
     case "work": {
-      const { version, owner, schedules } = command;
+      const { version, owner, schedules, countInterrupted } = command;
       const usual = command.many === undefined ? handle : many(handleMany, { size: command.many, waitMs: 1_000 });
       const handlers = Object.fromEntries(command.queues.map((name) => [name, version ? VERSIONS[version] : usual]));
-      worker = codeq.worker(handlers, { concurrency: command.slots, leaseMs: command.leaseMs, owner, schedules });
+      worker = codeq.worker(handlers, { concurrency: command.slots, leaseMs: command.leaseMs, owner, schedules, countInterrupted });
       void reportEnd(worker);
       return { ok: true };
     }

@@ -1,4 +1,6 @@
 /** Checks new tasks and writes them as JSON. */
+import { inspect } from "node:util";
+
 import { checkDate, checkNames, checkNumber, seconds } from "./checks.js";
 import { CodeqError, describe } from "./errors.js";
 import { type JsonSettings, stringify } from "./json.js";
@@ -73,6 +75,10 @@ export function draft({ queue, payload, options }: NewTask, settings: JsonSettin
   }
   // A mode binds the key to its task, which the keys of a session are not.
   const idempotencyKey = options.idempotencyKey ?? (options.idempotencyMode === undefined ? undefined : randomKey());
+  if (options.idempotencyMode && options.idempotencyMode !== "window" && idempotencyKey !== options.idempotencyKey) {
+    const detail = "idempotencyMode has no effect without an idempotencyKey, so each call creates a task; pass a key too";
+    warnOnce({ field: "idempotencyMode", detail });
+  }
   // Most tasks have no options, and their conversion is a noticeable part of a creation.
   const fields = Object.keys(options).length === 0 ? { command: queue } : { ...taskFields(options), command: queue, idempotencyKey };
   const json = withPayload(fields, payload, settings);
@@ -86,6 +92,7 @@ export function taskFields(options: CreateOptions): object {
   checkNames(options, OPTIONS, MISTAKES);
   checkNumber("priority", priority, 0, 9);
   checkNumber("maxAttempts", maxAttempts, 1);
+  checkTypes(options);
   checkDate("runAt", runAt, "invalid_run_at");
   checkDate("expiresAt", expiresAt);
   return {
@@ -104,6 +111,21 @@ export function taskFields(options: CreateOptions): object {
     labels,
     webhook,
   };
+}
+
+/** The server refuses a wrong type too, but without the name of the field, and with the other tasks of a shared request. */
+function checkTypes(options: CreateOptions): void {
+  const refuse = (field: keyof CreateOptions, kind: string): never => {
+    throw new CodeqError("invalid_body", `${field} must be ${kind}, not ${inspect(options[field])}`, { status: 400, field });
+  };
+  for (const field of ["idempotencyKey", "idempotencyMode", "orderingKey", "fairnessKey", "webhook"] as const) {
+    const value: unknown = options[field];
+    // JSON writes some objects as strings, such as a URL.
+    if (value !== undefined && typeof value !== "string" && !/^("|null)/.test(stringify(value, { hasBigints: true }) ?? "null")) {
+      refuse(field, "a string");
+    }
+  }
+  for (const field of ["priority", "maxAttempts"] as const) if ((options[field] ?? 0) % 1 > 0) refuse(field, "an integer");
 }
 
 function finiteSeconds(field: string, ms: number | undefined, min: number, code?: string): number | undefined {

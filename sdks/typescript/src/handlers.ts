@@ -26,12 +26,15 @@ export interface Job extends JobCalls {
   readonly trace: Trace | undefined;
   /**
    * Aborted when the handler should stop. Its reason is an `InterruptedError`. Pass the signal to `fetch`, timers and other calls: if the
-   * handler fails because the worker stops, the task is returned and the attempt does not count.
+   * handler fails because the worker stops, the task is returned and, without `countInterrupted`, the attempt does not count.
    */
   readonly signal: AbortSignal;
   /** Why the handler should stop. */
   readonly interruption: Interruption | undefined;
-  /** Records the progress of the task, which clients see: 0 to 100 percent, and a remark. The handler can ignore an error. */
+  /**
+   * Records the progress of the task, which clients see: 0 to 100 percent, and a remark. The handler can ignore an error. If the
+   * task was cancelled or its lease is lost, the answer aborts `signal`.
+   */
   progress(percent: number, text?: string): Promise<void>;
   /**
    * Adds a line to the log of this attempt, which the server stores. It writes the values as `console.log` does. Never throws,

@@ -52,6 +52,7 @@ export type {
 export type { Tls } from "./http/sockets.js";
 export { isolated, type IsolationOptions } from "./isolation/isolated.js";
 export type { Middleware } from "./middleware.js";
+export { requireResult } from "./missing-results.js";
 export type {
   Backoff,
   CancelOptions,

@@ -5,13 +5,12 @@
 import { createHash, type Hash } from "node:crypto";
 
 import type { AnyTask, Content } from "./api/batch-requests.js";
-import type { Batch, BatchResult, BatchResultOptions } from "./api/batches.js";
+import { type Batch, type BatchResult, type BatchResultOptions, resultRow } from "./api/batches.js";
 import { checkNamesStrictly } from "./checks.js";
 import { CodeqError, PermanentError } from "./errors.js";
 import type { ChildBatchOptions, ChildOptions, Job, JobCalls } from "./handlers.js";
 import { type JsonSettings, parse, stringify } from "./json.js";
 import type { Lines } from "./logs.js";
-import { guarded } from "./missing-results.js";
 import { type Part, partKey, split, textOf } from "./parts.js";
 
 /** The server's limit for a name in the saved state. */
@@ -146,7 +145,7 @@ async function* batchResults(link: Link, options: BatchResultOptions): AsyncGene
   let cursor: string | undefined;
   do {
     const page = await link.results(cursor, options);
-    yield* page.results.map(guarded);
+    yield* page.results.map((row) => resultRow(row, options));
     cursor = page.nextCursor;
   } while (cursor !== undefined);
 }

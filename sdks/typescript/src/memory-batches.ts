@@ -19,11 +19,13 @@ export type ChildrenBody = { key: string } & ({ tasks: Relations[] } | { batch: 
 
 /** A task of a batch, or a child batch. */
 interface Member {
-  given: Relations;
+  given: Relations & { command?: string };
   dependencies: { on: Member; ifFailed: IfFailed }[];
   /** Whether it has `dependsOnAll`, or depends on a task that is final. */
   isFinal: boolean;
   isCancelled?: boolean;
+  /** The number of the task that has added it. */
+  parent?: number | undefined;
   task?: Running;
   child?: Kept;
 }
@@ -45,8 +47,8 @@ export class MemoryBatches {
     this.#enqueue = enqueue;
   }
 
-  /** Answers a request for a path below `batches`. */
-  answer(method: string, path: string, body: BatchBody, key: string): object {
+  /** Answers a request for a path below `batches`. Unless `queues` is empty, it selects the results. */
+  answer(method: string, path: string, body: BatchBody, key: string, queues: readonly string[]): object {
     if (method === "POST" && path === "") return this.#once(` ${key}`, () => this.#create(body));
     const [, id, action = ""] = path.split("/");
     const batch = this.#batches.get(id ?? "");
@@ -55,7 +57,7 @@ export class MemoryBatches {
     if (batch && method === "GET") {
       if (action === "") return view(batch);
       if (action === "tasks") return { tasks: batch.members.map((member, number) => listed(batch, member, number)) };
-      if (action === "results") return { results: results(batch) };
+      if (action === "results") return { results: results(batch, queues) };
     }
     throw refusal(404, "route_not_found", `the test mode does not have the route ${method} /batches${path}`);
   }
@@ -69,9 +71,10 @@ export class MemoryBatches {
       if ((task.attempts ?? 0) > 1 || ("tasks" in body ? body : body.batch).tasks.some(({ key }) => key !== undefined)) {
         warnings.ignored("key", "the keys and contents of single children, and recognises only equal calls");
       }
-      if ("tasks" in body) return add(batch, body.tasks);
+      const parent = batch.members.findIndex((member) => member.task === task);
+      if ("tasks" in body) return add(batch, body.tasks, parent);
       const child = this.#create(body.batch, batch.batchId);
-      batch.members.push({ given: {}, dependencies: [], isFinal: false, child });
+      batch.members.push({ given: {}, dependencies: [], isFinal: false, child, parent });
       return child;
     });
   }
@@ -130,7 +133,7 @@ function addOrSeal(batch: Kept, { tasks, seal = false }: BatchBody): Kept {
 }
 
 /** Adds all tasks or none. */
-function add(batch: Kept, tasks: readonly Relations[]): Kept {
+function add(batch: Kept, tasks: readonly Relations[], parent?: number): Kept {
   const names = new Map(batch.members.map((member) => [member.given.name, member]));
   const added = tasks.map((given) => {
     const dependencies = (given.dependsOn ?? []).map((item) => {
@@ -140,7 +143,7 @@ function add(batch: Kept, tasks: readonly Relations[]): Kept {
       return { on, ifFailed };
     });
     if (given.name !== undefined && names.has(given.name)) throw refusal(400, "invalid_dependency", `two tasks have the name ${given.name}`);
-    const member = { given, dependencies, isFinal: given.dependsOnAll === true || dependencies.some(({ on }) => on.isFinal) };
+    const member = { given, dependencies, parent, isFinal: given.dependsOnAll === true || dependencies.some(({ on }) => on.isFinal) };
     names.set(given.name, member);
     return member;
   });
@@ -171,7 +174,7 @@ function isUnsuccessful(state: string): state is "FAILED" | "DEAD" | "CANCELLED"
 function dependencyOf(member: Member): Dependency {
   const state = stateOf(member);
   const { given, task } = member;
-  return { name: given.name!, taskId: task?.id ?? "", ...(isUnsuccessful(state) ? { state } : { result: task?.result?.result }) };
+  return { name: given.name!, taskId: task?.id ?? "", ...(isUnsuccessful(state) ? { state, error: task?.error } : { result: task?.result?.result }) };
 }
 
 function view(batch: Kept): Batch {
@@ -183,7 +186,8 @@ function view(batch: Kept): Batch {
 }
 
 function summary(member: Member, number: number): BatchMember {
-  return { number, name: member.given.name, state: stateOf(member), taskId: member.task?.id, childBatchId: member.child?.batchId };
+  const { given: { name, command }, parent, task, child } = member;
+  return { number, name, command, parent, state: stateOf(member), taskId: task?.id, childBatchId: child?.batchId, error: task?.error };
 }
 
 function listed({ members }: Kept, member: Member, number: number): BatchMember {
@@ -191,9 +195,10 @@ function listed({ members }: Kept, member: Member, number: number): BatchMember 
   return { ...summary(member, number), dependsOn: numbers.length > 0 ? numbers : undefined, dependsOnAll: member.given.dependsOnAll };
 }
 
-function results({ members }: Kept): object[] {
+function results({ members }: Kept, queues: readonly string[]): object[] {
   return members.flatMap((member, number) => {
-    const isListed = !member.isFinal && !["WAITING", "ACTIVE"].includes(stateOf(member));
+    const isOfQueue = queues.length === 0 || queues.includes(member.given.command ?? "");
+    const isListed = isOfQueue && !member.isFinal && !["WAITING", "ACTIVE"].includes(stateOf(member));
     return isListed ? [{ ...summary(member, number), result: member.task?.result?.result }] : [];
   });
 }

@@ -8,6 +8,7 @@ import { STATE_BYTES_MAX, STATE_TOO_LARGE } from "./job-calls.js";
 import { parse, stringify } from "./json.js";
 import { type BatchBody, type ChildrenBody, MemoryBatches } from "./memory-batches.js";
 import { type LogBody, MemoryLogs } from "./memory-logs.js";
+import { checkBatch, checkTask, type TaskBody } from "./memory-rules.js";
 import type { MemoryWarnings } from "./memory-warnings.js";
 import { SESSION_PREFIX } from "./session.js";
 import { type CreateOptions, isEnded, type TaskRecord } from "./task.js";
@@ -18,8 +19,9 @@ const BATCHES = "/v1/codeq/batches";
 const EXACT = { hasBigints: true };
 /** The honoured options that a server may compare when an idempotency key is repeated. */
 const COMPARED = ["priority", "maxAttempts", "labels", "attemptTimeoutSeconds"] as const;
+const DISCARDED = { field: "payload", detail: "the task with this key is running, so the new payload is discarded; use debounce" };
 
-interface Stored extends TaskRecord {
+interface Stored extends TaskRecord, Pick<CreateOptions, "idempotencyMode"> {
   priority: number;
   attempts: number;
   idempotencyKey?: string;
@@ -44,6 +46,11 @@ interface Question {
   count: number;
   leaseSeconds: number;
   waitSeconds?: number;
+}
+
+interface SchedulesBody {
+  task?: TaskBody;
+  schedules?: { command: string; task: TaskBody }[];
 }
 
 type Reply = Problem | object | undefined;
@@ -71,22 +78,25 @@ export class MemoryServer implements Endpoint {
   async exchange({ method, path, body, headers, signal, withdrawal }: Exchange): Promise<Answer> {
     const url = new URL(path, "http://memory");
     const input = body === undefined ? {} : (parse(body, true) as { tasks?: object[]; batch?: BatchBody });
-    const scheduled = method === "PUT" && scheduleReply(url.pathname, input);
-    if (scheduled) {
-      this.#warnings.ignored("schedules");
-      return { status: 200, isReplayed: false, body: Buffer.from(stringify(scheduled, EXACT)!) };
+    if (method === "PUT" && /^\/v1\/codeq\/schedule(s|-owners)\//.test(url.pathname)) {
+      const answer = answerOf(orRefusal(() => scheduleReply(url.pathname, input as SchedulesBody)));
+      if (answer.status === 200) this.#warnings.ignored("schedules");
+      return answer;
     }
     const trace = { traceParent: headers?.traceparent, traceState: headers?.tracestate };
     for (const task of input.batch?.tasks ?? input.tasks ?? [input]) Object.assign(task, trace);
     const { pathname } = url;
     if (pathname.startsWith(BATCHES) && url.searchParams.has("include")) this.#warnings.ignored("include", "the options of results");
     const reply = pathname.startsWith(BATCHES)
-      ? orRefusal(() => this.#batches.answer(method, pathname.slice(BATCHES.length), input as BatchBody, headers?.["idempotency-key"] ?? ""))
+      ? orRefusal(() => {
+          checkBatch(input);
+          const [key, queues] = [headers?.["idempotency-key"] ?? "", url.searchParams.getAll("command")];
+          return this.#batches.answer(method, pathname.slice(BATCHES.length), input as BatchBody, key, queues);
+        })
       : await this.#route(`${method} ${pathname.replace("/v1/codeq/tasks", "")}`, input, url, withdrawal ?? signal);
-    const status = reply === undefined ? 204 : "code" in reply ? (reply.status ?? 500) : 200;
-    if (status < 300) this.#warnings.check(input);
-    const isReplayed = reply !== undefined && "isReplayed" in reply;
-    return { status, isReplayed, body: Buffer.from(stringify(reply, EXACT) ?? "") };
+    const answer = answerOf(reply);
+    if (answer.status < 300) this.#warnings.check(input);
+    return answer;
   }
 
   close(): void {
@@ -107,9 +117,9 @@ export class MemoryServer implements Endpoint {
       case "GET ":
         return this.#search(url.searchParams);
       case "POST ":
-        return this.#create(input as Stored);
+        return orRefusal(() => this.#create(input as Stored));
       case "POST /batch": {
-        const created = (input as { tasks: Stored[] }).tasks.map((task) => this.#create(task));
+        const created = (input as { tasks: Stored[] }).tasks.map((task, place) => orRefusal(() => this.#create(task, `tasks[${place}].`)));
         return { results: created.map((task) => ("code" in task ? task : { task, replayed: "isReplayed" in task })) };
       }
       case "POST /claim/batch":
@@ -134,7 +144,7 @@ export class MemoryServer implements Endpoint {
     if (["save", "children", "logs"].includes(action ?? "") && !this.#leased(task.id, (input as Report).leaseToken)) return leaseLost();
     if (action === "logs") return this.#logs.add(task, input as LogBody);
     if (action === "save") return this.#save(task, input as { state: object });
-    if (action === "children") return orRefusal(() => this.#batches.addChildren(task, input as ChildrenBody, this.#warnings));
+    if (action === "children") return orRefusal(() => this.#addChildren(task, input as ChildrenBody));
     if (action === "abandon") {
       // Delays are skipped, so a handler may return its task again at once. Others get their turn in between.
       await nextTurn();
@@ -151,15 +161,19 @@ export class MemoryServer implements Endpoint {
     return { tasks: this.list().filter((task) => filters.every(([name, member]) => query.getAll(name).includes(task[member]))).reverse() };
   }
 
-  #create(input: Stored & Pick<CreateOptions, "idempotencyMode">): Stored | Problem {
+  #addChildren(task: Stored, body: ChildrenBody): object {
+    checkBatch("batch" in body ? body.batch : body);
+    return this.#batches.addChildren(task, body, this.#warnings);
+  }
+
+  #create(input: Stored, prefix = ""): Stored | Problem {
+    checkTask(input, prefix);
     const { command, payload, idempotencyKey: key, idempotencyMode: mode = "window" } = input;
-    if (!/^[A-Za-z0-9._:-]{1,128}$/.test(command)) {
-      return problem(400, "invalid_command", "command must have 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', ':' and '-'");
-    }
     if (key?.startsWith(SESSION_PREFIX)) return this.#createInSession(input, key);
     const first = key === undefined ? undefined : [...this.#tasks.values()].findLast((task) => task.command === command && task.idempotencyKey === key);
-    if (first && mode === "replace" && ["DELAYED", "READY"].includes(first.state)) this.#end(first, "CANCELLED", "REPLACED");
-    if (first && (mode === "window" || !isEnded(first))) {
+    if (first?.state === "READY" && (mode === "replace" || mode === "debounce")) this.#end(first, "CANCELLED", "REPLACED");
+    if (first?.state === "LEASED" && mode === "replace") return Object.assign({ isReplayed: true, warnings: [DISCARDED] }, first);
+    if (first && mode !== "debounce" && (mode === "window" || !isEnded(first))) {
       const isSame = mode !== "window" || stringify(first.payload, EXACT) === stringify(payload, EXACT);
       const hasOtherOptions = COMPARED.some((name) => !isDeepStrictEqual(input[name], this.#inputs.get(first)?.[name]));
       if (isSame && mode === "window" && hasOtherOptions) {
@@ -180,6 +194,7 @@ export class MemoryServer implements Endpoint {
       attempts: 0,
       maxAttempts: (input as Partial<Stored>).maxAttempts ?? ATTEMPTS_MAX,
       idempotencyKey: input.idempotencyKey,
+      idempotencyMode: input.idempotencyMode,
       batchId: input.batchId,
       dependsOn: input.dependsOn,
       labels: input.labels,
@@ -211,7 +226,7 @@ export class MemoryServer implements Endpoint {
 
   async #claim({ commands, count, leaseSeconds, waitSeconds = 0 }: Question, signal?: AbortSignal): Promise<Reply> {
     for (const command of commands) this.#claimed.add(command);
-    const ready = (): Stored[] => [...this.#tasks.values()].filter(({ state, command }) => state === "READY" && commands.includes(command));
+    const ready = (): Stored[] => [...this.#tasks.values()].filter((task) => commands.includes(task.command) && this.#canStart(task));
     await this.#until(() => ready().length > 0, waitSeconds * 1000, signal);
     // The sort keeps the order of tasks of the same priority.
     const tasks = ready().sort((one, other) => (other.priority || 0) - (one.priority || 0)).slice(0, count);
@@ -223,6 +238,13 @@ export class MemoryServer implements Endpoint {
       task.leaseMs = leaseSeconds * 1000;
     }
     return tasks.length === 0 ? undefined : { tasks };
+  }
+
+  /** A debounced task waits until the earlier task with its key has ended. */
+  #canStart(task: Stored): boolean {
+    if (task.state !== "READY") return false;
+    const isOpenWithKey = (each: Stored): boolean => each.command === task.command && each.idempotencyKey === task.idempotencyKey && !isEnded(each);
+    return task.idempotencyMode !== "debounce" || [...this.#tasks.values()].find(isOpenWithKey) === task;
   }
 
   #extend({ taskId, leaseToken, progress, progressText }: Report): Reply {
@@ -333,10 +355,11 @@ export class MemoryServer implements Endpoint {
 }
 
 /** Returns the answer to a request that sets or declares schedules, which never run. */
-function scheduleReply(path: string, input: object): object | undefined {
-  const [route, first, name] = path.split("/").slice(3).map(decodeURIComponent);
+function scheduleReply(path: string, input: SchedulesBody): object {
+  const [route, first = "", name] = path.split("/").slice(3).map(decodeURIComponent);
+  for (const [place, { command, task }] of (input.schedules ?? []).entries()) checkTask({ ...task, command }, `schedules[${place}].task.`);
   if (route === "schedule-owners") return { owner: first, inEffect: true, renewAfterSeconds: 30 };
-  if (route !== "schedules") return undefined;
+  checkTask({ ...input.task, command: first }, "task.");
   const now = new Date().toISOString();
   const state = { paused: false, runs: 0, nextRuns: [], createdAt: now, updatedAt: now };
   return { command: first, name, timeZone: "UTC", ...input, ...state };
@@ -346,7 +369,13 @@ function problem(status: number, code: string, detail: string): Problem {
   return { status, code, detail, definite: true };
 }
 
-function orRefusal(answer: () => object): Reply {
+function answerOf(reply: Reply): Answer {
+  const status = reply === undefined ? 204 : "code" in reply ? (reply.status ?? 500) : 200;
+  const isReplayed = reply !== undefined && "isReplayed" in reply;
+  return { status, isReplayed, body: Buffer.from(stringify(reply, EXACT) ?? "") };
+}
+
+function orRefusal(answer: () => object): Problem | object {
   try {
     return answer();
   } catch (error) {

@@ -30,7 +30,10 @@ export interface Dependency {
   taskId: string;
   /** Present if the task did not complete, which `ifFailed: "run"` allows. Then there is no result. */
   state?: "FAILED" | "DEAD" | "CANCELLED";
-  /** With `resultOmitted` or `skipped`, reading it throws a `CodeqError` with the code `result_not_found`. */
+  /**
+   * With `resultOmitted` or `skipped`, reading it throws a `CodeqError` with the code `result_not_found`. After a failure, it is
+   * `undefined`; `requireResult` throws then too.
+   */
   result?: unknown;
   /**
    * Whether the result is missing. The server omits large results, and a worker fetches them before it calls the handler.
@@ -78,9 +81,12 @@ export interface CreateOptions {
    * How long the idempotency key is bound:
    * - `window`: for a day. The default.
    * - `untilEnded`: until the task has ended.
-   * - `replace`: the same, but a new task replaces one that still waits.
+   * - `replace`: the same, but a new task replaces one that still waits. While the task runs, a new one is discarded.
+   * - `debounce`: like `replace`, but while the task runs, a new one waits for it. It needs a server of version 0.6.
+   *
+   * Each mode except `window` needs an `idempotencyKey`.
    */
-  idempotencyMode?: "window" | "untilEnded" | "replace";
+  idempotencyMode?: "window" | "untilEnded" | "replace" | "debounce";
   /** Tasks of the queue with the same ordering key run one after the other. */
   orderingKey?: string;
   /** The fairness keys of a queue share its workers. */

@@ -5,6 +5,7 @@ import { createInterface } from "node:readline";
 import { checkNumber } from "./checks.js";
 import { Codeq, type CodeqOptions } from "./client.js";
 import type { Handler, Handlers } from "./handlers.js";
+import { untilIdle } from "./local-workers.js";
 
 export interface TestServerOptions {
   /** The path of the program. Default: `CODEQ_PROGRAM`, or `codeq` on the `PATH`. */
@@ -43,9 +44,20 @@ export class TestServer<H extends { [Queue in keyof H]: Handler } = Handlers> {
     this.client = new Codeq({ token: "", ...options, endpoints: url });
   }
 
-  /** Advances the clock of the server, and waits until it has applied everything that became due. */
-  async advance(ms: number): Promise<void> {
+  /**
+   * Advances the clock of the server, and waits until it has applied everything that became due.
+   *
+   * It first waits until the workers in this process have finished their running and ready tasks, because the step would end their
+   * leases. After `waitMs` (10 000), it warns and advances nevertheless. With 0, it neither waits nor warns.
+   */
+  async advance(ms: number, { waitMs = 10_000 }: { waitMs?: number } = {}): Promise<void> {
     checkNumber("ms", ms, 0, Number.MAX_SAFE_INTEGER);
+    checkNumber("waitMs", waitMs, 0);
+    const busy = waitMs > 0 ? await untilIdle(this.url, () => this.client.queues.list(), waitMs) : [];
+    if (busy.length > 0) {
+      const text = `the clock advances while the workers of ${busy.join(", ")} are busy, so a lease can end and its task can run again`;
+      process.emitWarning(`${text}; pass a longer waitMs, or 0 if that is intended`, "CodeqWarning");
+    }
     this.#program.write(`advance ${Math.ceil(ms)}`);
     const answer = (await this.#program.read()) ?? `the server has ended: ${await this.#program.end()}`;
     if (answer !== "ok") throw new Error(`cannot advance the clock: ${answer}`);

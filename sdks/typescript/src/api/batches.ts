@@ -1,5 +1,6 @@
 /** Batches: groups of tasks with a common end. Their tasks can depend on each other. */
 import { checkNames, seconds } from "../checks.js";
+import { CodeqError } from "../errors.js";
 import type { Handlers, PayloadFor } from "../handlers.js";
 import type { Middleware } from "../middleware.js";
 import { guarded } from "../missing-results.js";
@@ -134,11 +135,13 @@ export interface BatchMember {
 }
 
 /** An ended task of a batch. `Result` is the type of its stored result, for example `ResultOf<typeof handler>`. */
-export interface BatchResult<Result = unknown> extends Pick<BatchMember, "number" | "name" | "taskId" | "childBatchId" | "error" | "skipped"> {
+export interface BatchResult<Result = unknown>
+  extends Pick<BatchMember, "number" | "name" | "taskId" | "childBatchId" | "command" | "parent" | "error" | "skipped"> {
   state: "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
   /**
    * The result of a completed task, and with the option `children` of a child batch. With `resultOmitted`, `noResult` or
-   * `skipped`, reading it throws a `CodeqError` with the code `result_not_found`.
+   * `skipped`, reading it throws a `CodeqError` with the code `result_not_found`. After a failure, it is `undefined`;
+   * `requireResult` throws then too.
    */
   result?: Result;
   /** Whether the task has completed, but the server no longer keeps its result. */
@@ -148,6 +151,8 @@ export interface BatchResult<Result = unknown> extends Pick<BatchMember, "number
 }
 
 export interface BatchResultOptions {
+  /** Selects the tasks of these queues, and no child batches. A server before 0.6 causes the error `invalid_filter`. */
+  queue?: string | readonly string[];
   /** Adds the results of child batches. */
   children?: boolean;
   /** Adds the tasks with `dependsOnAll`, and those that depend on one. */
@@ -156,9 +161,15 @@ export interface BatchResultOptions {
 
 /** @internal Returns the parameters for the largest page of results. */
 export function resultsQuery(options: BatchResultOptions): Query {
-  checkNames(options, { children: true, final: true });
+  checkNames(options, { queue: true, children: true, final: true });
   const include = (["children", "final"] as const).filter((name) => options[name]);
-  return { limit: 500, include: include.length > 0 ? include.join(",") : undefined };
+  return { limit: 500, include: include.length > 0 ? include.join(",") : undefined, ...filterQuery({ queue: options.queue }) };
+}
+
+/** @internal Returns a row of the results for the application. Throws if the server has ignored the option `queue`. */
+export function resultRow<Result>(row: BatchResult<Result>, { queue }: BatchResultOptions): BatchResult<Result> {
+  if (queue === undefined || row.command !== undefined) return guarded(row);
+  throw new CodeqError("invalid_filter", "the server has ignored the queue of the results; this filter needs codeq 0.6", { field: "command" });
 }
 
 const OPTIONS: Record<keyof BatchOptions, true> = {
@@ -242,7 +253,7 @@ export class Batches<H = Handlers> {
   /** Yields the ended tasks in their order. */
   async *results<Result = unknown>(id: string, options: BatchResultOptions = {}): AsyncGenerator<BatchResult<Result>, void> {
     const results = this.#routes.pages<BatchResult<Result>>(pathOf("batches", id, "results"), "results", resultsQuery(options));
-    for await (const ended of results) yield guarded(ended);
+    for await (const ended of results) yield resultRow(ended, options);
   }
 
   /** Runs an ended task again, and then its dependents. `task` is its name or number. */

@@ -110,10 +110,16 @@ export class Schedules<H = Handlers> {
     return this.#routes.set("PUT", path, body);
   }
 
-  /** Sets the schedules of `owner` and deletes its others. A worker with `owner` and `schedules` repeats this call. */
+  /** Sets the schedules of `owner` and deletes its others. It warns instead if a newer list has superseded this one. */
   async declare(owner: string, schedules: readonly DeclaredSchedule<H>[]): Promise<Declaration> {
     const { path, body } = declarationOf(owner, schedules, this.#routes.calls.settings);
-    return this.#routes.set("PUT", path, body);
+    const declaration = await this.#routes.set<Declaration>("PUT", path, body);
+    if (!declaration.inEffect) {
+      const advice = "to roll back, repeat the call when the newer list has not been declared for 2 minutes, or run a worker with schedules";
+      const detail = `the schedules of ${owner} are unchanged, because a newer list has superseded this one; ${advice}`;
+      this.#routes.calls.settings.onWarning({ field: "schedules", detail });
+    }
+    return declaration;
   }
 
   get(queue: string, name: string): Promise<Schedule> {

@@ -21,6 +21,7 @@ import { dateOf, type Dependency, type TaskRecord, taskPath, traceOf } from "../
 import { TIMER_MAX_MS } from "../time.js";
 import { Capacity } from "./capacity.js";
 import { fetchOmitted } from "./dependencies.js";
+import { isLeaseLost } from "./leases.js";
 import { ServerLink } from "./link.js";
 import { type Logs, UnsentLog } from "./logs.js";
 import type { Outcome } from "./reports.js";
@@ -46,6 +47,13 @@ export type Verdict =
   | { kind: "lost"; error: unknown };
 
 export const RELEASE: Verdict = { kind: "release", delayMs: 0 };
+/** The stop of the worker has interrupted the handler. */
+export const STOPPED: Verdict = { kind: "release", delayMs: 0 };
+
+/** Returns what replaces `STOPPED` if interrupted attempts count. */
+export function failureByStop(): Verdict {
+  return failure("retry", new Error("the worker has stopped before the handler finished"));
+}
 
 /** What the attempts of a worker share. */
 export interface Shared {
@@ -88,6 +96,10 @@ export class Attempt {
   /** Made on demand, because most attempts never wait for capacity. */
   get capacity(): Capacity {
     return (this.#capacity ??= new Capacity(this.#calls, this.task, this.#leaseMs));
+  }
+
+  get isRunning(): boolean {
+    return this.#resolve !== undefined;
   }
 
   /** Runs the handler until it ends or the attempt is abandoned. */
@@ -164,7 +176,7 @@ export class Attempt {
       if (this.#interruption === "lease_lost") return { kind: "lost", error: new InterruptedError("lease_lost") };
       // Functions that received the signal throw its reason, or an AbortError.
       const isInterrupted = error instanceof InterruptedError || (error as Partial<Error> | undefined)?.name === "AbortError";
-      if (this.#interruption === "stopping" && isInterrupted) return RELEASE;
+      if (this.#interruption === "stopping" && isInterrupted) return STOPPED;
     } catch {
       // The thrown value has a getter that throws.
     }
@@ -175,7 +187,13 @@ export class Attempt {
     checkNumber("percent", percent, 0, 100);
     const lease = { leaseToken: this.task.leaseToken, extendSeconds: this.#leaseMs / 1000 };
     const body = JSON.stringify({ ...lease, progress: Math.round(percent), progressText: text.toWellFormed() });
-    await this.#calls.call(post(`${taskPath(this.task.id)}/heartbeat`, body));
+    try {
+      const answer = await this.#calls.call<{ cancelRequested?: boolean }>(post(`${taskPath(this.task.id)}/heartbeat`, body));
+      if (answer.body.cancelRequested) this.interrupt("cancelled");
+    } catch (error) {
+      if (error instanceof CodeqError && isLeaseLost(error)) this.interrupt("lease_lost");
+      throw error;
+    }
   }
 
   #addLines(lines: Lines): void {

@@ -17,6 +17,8 @@ export interface WorkerOptions {
   graceMs?: number;
   /** How long handlers may continue after their signals were aborted. Default: 3 000. */
   stopMs?: number;
+  /** Fails the attempts that a stop interrupts, as a crash would, instead of returning their tasks. Default: false. */
+  countInterrupted?: boolean;
   /** Calls `stop` on the first SIGTERM or SIGINT, and returns the running tasks on the second. Default: false. */
   stopOnSignals?: boolean;
   /**
@@ -47,6 +49,7 @@ export function settingsOf(options: WorkerOptions): Settings {
     graceMs: 25_000,
     // Both times together end before the 30 s after which Kubernetes kills a process.
     stopMs: 3_000,
+    countInterrupted: false,
     stopOnSignals: false,
     blockedMs: 600_000,
     instance: instanceName(),

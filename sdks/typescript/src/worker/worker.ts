@@ -2,8 +2,9 @@
  * A worker: runs a handler for each task that it claims, and reports the outcomes.
  *
  * It stops in phases. First it claims no more tasks, and running handlers have `graceMs` to finish. Then it aborts the signals of the
- * remaining handlers, which have `stopMs` to end. Finally it returns the remaining tasks and ignores what their handlers still do. It extends
- * the leases in all phases. If an operator drains the worker, the first phase has no time limit until the worker is also stopped.
+ * remaining handlers, which have `stopMs` to end. Finally it returns the remaining tasks, or with `countInterrupted` fails their attempts, and
+ * ignores what their handlers still do. It extends the leases in all phases.
+ * If an operator drains the worker, the first phase has no time limit until the worker is also stopped.
  */
 import { once, setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,11 +16,12 @@ import type { Handler, Job } from "../handlers.js";
 import { HttpEndpoint } from "../http/server.js";
 import { claimHeaders } from "../identity.js";
 import { ISOLATED } from "../isolation/mark.js";
+import { register } from "../local-workers.js";
 import { aroundHandler, type Middleware } from "../middleware.js";
 import { lacksCapacity, pauseMs } from "../repeat.js";
 import { type TaskRecord, taskPath } from "../task.js";
 import { within } from "../time.js";
-import { Attempt, RELEASE, type Shared, type Verdict } from "./attempt.js";
+import { Attempt, failureByStop, RELEASE, type Shared, STOPPED, type Verdict } from "./attempt.js";
 import { RELEASE_DELAY_MS } from "./capacity.js";
 import { Claims } from "./claims.js";
 import { Declarer } from "./declarer.js";
@@ -154,10 +156,12 @@ export class Worker {
         this.#drain();
       },
     });
+    const unregister = register({ urls: this.#owner.calls.endpoints.map(({ url }) => url), queues: [...this.#handlers.keys()] });
     void declarer?.run(signal);
     const claiming = claims.run();
     await new Promise((resolve) => { signal.addEventListener("abort", resolve); });
     await this.#finish(claiming);
+    unregister();
     this.#keeper.close();
     for (const name of SIGNALS) process.off(name, this.#onSignal);
     this.#owner.onStopped(this);
@@ -192,7 +196,8 @@ export class Worker {
     this.#attempts.set(key, attempt);
     // A task that arrives after the stop returns to its queue.
     const handler = signal.aborted ? undefined : this.#handlers.get(task.command);
-    const verdict = handler ? await attempt.run((payload, job) => aroundHandler(middleware, handler, { payload, job })) : RELEASE;
+    const ending = handler ? await attempt.run((payload, job) => aroundHandler(middleware, handler, { payload, job })) : RELEASE;
+    const verdict = ending === STOPPED && this.#settings.countInterrupted ? failureByStop() : ending;
     const isCompleted = verdict.kind === "outcome" && verdict.outcome.kind === "completed";
     if (isCompleted) this.#slots.completed();
     const lastLines = attempt.finishLog();
@@ -295,8 +300,9 @@ export class Worker {
     await within(Promise.race([idle, hurried]), this.#settings.graceMs);
     for (const attempt of this.#attempts.values()) attempt.interrupt("stopping");
     await within(idle, this.#settings.stopMs);
+    warnOfRunning([...this.#attempts.values()].filter(({ isRunning }) => isRunning));
     for (const attempt of this.#attempts.values()) {
-      attempt.end(RELEASE);
+      attempt.end(STOPPED);
       attempt.capacity.stop();
     }
     await within(idle, Math.max(this.#settings.stopMs, LAST_REPORTS_MS));
@@ -307,6 +313,12 @@ export class Worker {
     if (event.type !== "completed") notify(() => onEvent(event));
     for (const middleware of this.#owner.middleware) notify(() => middleware.onEvent?.(event));
   }
+}
+
+function warnOfRunning(attempts: readonly Attempt[]): void {
+  if (attempts.length === 0) return;
+  const text = `the worker has stopped, but the handlers of these tasks still run: ${attempts.map(({ task }) => task.id).join(", ")}`;
+  process.emitWarning(`${text}; they can keep the process alive, so call process.exit() after worker.finished`, "CodeqWarning");
 }
 
 /** Returns a copy of the error of a call, which several reports can share, with a cause. */
