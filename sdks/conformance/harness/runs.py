@@ -111,13 +111,13 @@ class Run:
         held.bind((LOOPBACK, 0))
         return int(held.getsockname()[1])
 
-    def cluster(self) -> Cluster:
-        """Starts a cluster of three nodes for this scenario alone."""
+    def cluster(self, *flags: str) -> Cluster:
+        """Starts a cluster of three nodes for this scenario alone, with further flags of `codeq serve`."""
         ports = free_ports(6)
         members = ",".join(f"node-{number}={LOOPBACK}:{ports[number + 2]}" for number in (1, 2, 3))
         nodes = []
         for number in (1, 2, 3):
-            settings = ["--node-id", f"node-{number}", "--initial-cluster", members]
+            settings = ["--node-id", f"node-{number}", "--initial-cluster", members, *flags]
             nodes.append(Server(self._program, self._folder, ports[number - 1], settings))
             self._scene.callback(nodes[-1].kill)
             self._logs.append(nodes[-1].log)

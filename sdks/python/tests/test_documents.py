@@ -1,4 +1,4 @@
-"""Runs the programs of README.md and the example."""
+"""Runs the programs of README.md."""
 
 from __future__ import annotations
 
@@ -6,13 +6,10 @@ import os
 import re
 import subprocess
 import sys
-import time
 from pathlib import Path
 from types import ModuleType
 
 import pytest
-import shop
-from fastapi.testclient import TestClient
 from harness import LONGEST, Server, until
 
 from codeq import Codeq, TaskFailed
@@ -22,7 +19,7 @@ BLOCKS = re.findall(r"^```(\w+)(?: file=(\S+))?\n(.*?)^```", (SDK / "README.md")
 
 
 def environment(server: Server) -> dict[str, str]:
-    return {"PATH": os.environ["PATH"], "CODEQ_ENDPOINTS": server.url, "PYTHONPATH": f"{SDK / 'src'}:{SDK / 'examples'}"}
+    return {"PATH": os.environ["PATH"], "CODEQ_ENDPOINTS": server.url, "PYTHONPATH": str(SDK / "src")}
 
 
 def test_the_first_program_and_its_worker(server: Server, tmp_path: Path) -> None:
@@ -70,30 +67,3 @@ def test_the_other_snippets(server: Server, monkeypatch: pytest.MonkeyPatch) -> 
         with pytest.raises(TaskFailed, match="no path"):
             module.import_file.call("")
     module.test_a_reminder()
-
-
-def test_the_shop_with_a_worker_process(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shop.app, "_calls", Codeq(server.url)._calls)
-    worker = subprocess.Popen([sys.executable, "-m", "codeq", "worker", "shop:app"], cwd=SDK / "examples", env=environment(server))
-    try:
-        with TestClient(shop.web) as client:
-            order = {"number": time.time_ns(), "email": "ada@example.org", "cents": 1250}
-            answers = [client.post("/orders", json=order) for _ in range(2)]
-            assert [answer.status_code for answer in answers] == [202, 202]
-            assert answers[0].json() == answers[1].json()
-            invoice = f"/invoices/{answers[0].json()['invoice']}"
-            until(lambda: client.get(invoice).json()["state"] == "COMPLETED", "the invoice is sent")
-            unknown = client.get("/invoices/unknown")
-            assert (unknown.status_code, unknown.json()) == (404, {"code": "task_not_found"})
-    finally:
-        worker.terminate()
-        assert worker.wait(LONGEST) == 0
-
-
-def test_the_shop_in_test_mode() -> None:
-    with shop.app.testing() as server, TestClient(shop.web) as client:
-        client.post("/orders", json={"number": 1, "email": "ada@example.org", "cents": 1250})
-        client.post("/orders", json={"number": 2, "email": "eve@example.org", "cents": 0})
-        sent, failed = server.run()
-    assert sent.result == {"mail": "ada@example.org: 12.50 €", "messageId": sent.id}
-    assert (failed.state, failed.error) == ("FAILED", "order 2 has nothing to pay")

@@ -137,6 +137,7 @@ impl Site<'_> {
             .env("SDKS", self.folder.join("sdks"))
             .env("SDK", self.folder.join(place.sdk.folder))
             .env("CHECKOUT", root())
+            .env("XTASK", programs::target().join("debug/xtask"))
             .env("BUILT", programs::target())
             .env("PROFILE", if self.measured == 0 { "dev" } else { "release" })
             .env("MEASURED", self.measured.to_string())

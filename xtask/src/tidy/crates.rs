@@ -53,7 +53,6 @@ const TESTS_USE: &[(&str, &[&str])] = &[
     ("examples/hello-cluster", &["harness"]),
     ("examples/checksum_tree", &["testserver"]),
     ("examples/crawl", &["testserver"]),
-    ("examples/render_service", &["testserver"]),
     ("compat/testserver", &["client", "cluster"]),
 ];
 
@@ -124,7 +123,6 @@ const HOMES: &[Home] = &[
             "server",
             "transport",
             "hello-cluster",
-            "render_service",
         ],
         because: "only public interfaces use HTTP",
     },

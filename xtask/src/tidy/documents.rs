@@ -16,6 +16,7 @@ pub(crate) const RULES: &[Rule] = &[
         check: named_paths,
     },
     Rule { name: "links", instead: "link to an existing file or heading", check: links },
+    Rule { name: "quotes", instead: "copy the code from the file again", check: quotes },
     Rule {
         name: "test-command",
         instead: "name the test command of `cargo xtask ci` in README.md, so that contributors run the same tests as \
@@ -78,6 +79,23 @@ impl Document {
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().chars().filter(|character| character.is_alphanumeric() || " -_".contains(*character));
     kept.flat_map(char::to_lowercase).map(|character| if character == ' ' { '-' } else { character }).collect()
+}
+
+/// A code block after `<!-- from: PATH -->` consists of parts of that file, with two empty lines between them.
+fn quotes(repository: &Repository) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    for (path, text) in repository.texts(".md") {
+        for (at, start) in text.match_indices("\n<!-- from: ") {
+            let (source, rest) = text[at + start.len()..].split_once(" -->\n```").unwrap_or_default();
+            let code = rest.split_once('\n').and_then(|(_, rest)| rest.split_once("\n```")).map(|(code, _)| code);
+            let is_quoted = |(code, original): (&str, &str)| code.split("\n\n\n").all(|part| original.contains(part));
+            if !code.zip(repository.text(source)).is_some_and(is_quoted) {
+                let line = text[..at].matches('\n').count() + 2;
+                violations.push(Violation::in_line(path, line, format!("has code that is not in {source}")));
+            }
+        }
+    }
+    violations
 }
 
 fn named_paths(repository: &Repository) -> Vec<Violation> {
@@ -218,6 +236,14 @@ fn shell_lines(repository: &Repository) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use crate::tidy::planted::{check, planted};
+
+    #[test]
+    fn a_quote_that_differs_from_its_file_is_found() {
+        let quote = |code: &str| format!("\n<!-- from: a.py -->\n```python\n{code}\n```\n");
+        let readme = quote("one\n\n\nthree") + &quote("four");
+        let files = planted(&[("README.md", &readme), ("a.py", "one\n\n\ntwo\n\n\nthree\n")]);
+        check("quotes", &files, &["README.md:9: has code that is not in a.py"]);
+    }
 
     #[test]
     fn a_path_that_does_not_exist_is_found() {
