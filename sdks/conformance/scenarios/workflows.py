@@ -76,7 +76,7 @@ def failed_input(run: Run) -> None:
         {"name": "failed", "command": run.queue, "payload": FAILS},
         {"name": "dead", "command": run.queue, "payload": {**FAILS, "act": "retry"}, "maxAttempts": 1},
         {"name": "cancelled", "command": unserved, "payload": {}, "dependsOn": ["failed"], "ifFailed": "cancel"},
-        {"name": "skipped", "command": unserved, "payload": {}, "dependsOn": ["failed"]},
+        {"name": "skipped", "command": unserved, "payload": {}, "dependsOn": ["completed"]},
     ]
     last = {"command": run.queue, "payload": {"act": "inputs"}, "dependsOn": [each["name"] for each in inputs], "ifFailed": "run"}
     batch = run.server.post("/v1/codeq/batches", {"tasks": [*inputs, last]})
