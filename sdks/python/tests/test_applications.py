@@ -15,6 +15,7 @@ import pytest
 from harness import LONGEST, Answer, Run, Server, Treatment, until
 
 from codeq import Codeq, Fail, Interruption, KeyMode, MissingResult, NewTask, Refused, Release, current_job
+from codeq.job import Stopped
 
 
 @pytest.fixture(params=["server", "memory"])
@@ -128,19 +129,21 @@ def test_a_progress_report_notices_a_cancellation(app: Codeq, place: str) -> Non
     assert seen == [None, Interruption.CANCELLED]
 
 
-def test_a_release_by_the_function_does_not_count(app: Codeq) -> None:
+@pytest.mark.parametrize(("ending", "expected"), [(Release, ("READY", 0)), (Stopped, ("DEAD", 1))])
+def test_only_a_release_by_the_function_does_not_count(app: Codeq, ending: type[Release], expected: tuple[str, int]) -> None:
+    """`Stopped` ends a coroutine of Django's tasks."""
     started = threading.Event()
 
-    @app.task("python.counted-release", max_attempts=1)
+    @app.task(f"python.counted-{ending.__name__}", max_attempts=1)
     def wait() -> None:
         started.set()
         current_job().wait(LONGEST)
-        raise Release
+        raise ending
 
     task = wait.create()
     with app.worker(count_interrupted=True, drain=0, stop=LONGEST):
         assert started.wait(LONGEST)
-    assert (app.get(task.id).state, app.get(task.id).attempts) == ("READY", 0)
+    assert (app.get(task.id).state, app.get(task.id).attempts) == expected
 
 
 def test_the_command_counts_an_attempt_that_it_aborts(server: Server, app: Codeq, tmp_path: Path) -> None:

@@ -51,7 +51,7 @@ def test_the_other_snippets(server: Server, monkeypatch: pytest.MonkeyPatch) -> 
     with module.app.worker():
         for program in programs[1:]:
             run(program)
-    with module.app.worker(["visit", "total", "order", "charge"]):
+    with module.app.worker(["plan", "visit", "total", "order", "charge"]):
         charged = module.app.wait(module.charge.create(100015).id, LONGEST).id
         module.show_logs(charged)
         assert re.search(r"order 100015\n.* WARNING shop: the card", module.app.logs(charged).logs[0].text)
