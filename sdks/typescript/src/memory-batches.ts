@@ -174,7 +174,8 @@ function isUnsuccessful(state: string): state is "FAILED" | "DEAD" | "CANCELLED"
 function dependencyOf(member: Member): Dependency {
   const state = stateOf(member);
   const { given, task } = member;
-  return { name: given.name!, taskId: task?.id ?? "", ...(isUnsuccessful(state) ? { state, error: task?.error } : { result: task?.result?.result }) };
+  const ending = isUnsuccessful(state) ? { state, error: task?.error } : { result: task?.result?.result };
+  return { name: given.name!, taskId: task?.id ?? "", ...ending };
 }
 
 function view(batch: Kept): Batch {

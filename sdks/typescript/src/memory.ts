@@ -243,8 +243,8 @@ export class MemoryServer implements Endpoint {
   /** A debounced task waits until the earlier task with its key has ended. */
   #canStart(task: Stored): boolean {
     if (task.state !== "READY") return false;
-    const isOpenWithKey = (each: Stored): boolean => each.command === task.command && each.idempotencyKey === task.idempotencyKey && !isEnded(each);
-    return task.idempotencyMode !== "debounce" || [...this.#tasks.values()].find(isOpenWithKey) === task;
+    const hasKey = (each: Stored): boolean => each.command === task.command && each.idempotencyKey === task.idempotencyKey;
+    return task.idempotencyMode !== "debounce" || [...this.#tasks.values()].find((each) => hasKey(each) && !isEnded(each)) === task;
   }
 
   #extend({ taskId, leaseToken, progress, progressText }: Report): Reply {

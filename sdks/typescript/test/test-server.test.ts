@@ -231,7 +231,8 @@ test("the test mode refuses like the server, and names the field", async () => {
     await compare(({ batches }) => batches.create([{ queue, payload: 1 }, { queue, payload: 1, ...options }]), field);
   }
   const labels = { a: "" };
+  const callbacks = { ended: { queue, payload: 1, labels } };
   await compare(({ batches }) => batches.create([{ queue, payload: 1 }], { labels }), "labels");
-  await compare(({ batches }) => batches.create([{ queue, payload: 1 }], { callbacks: { ended: { queue, payload: 1, labels } } }), "labels");
+  await compare(({ batches }) => batches.create([{ queue, payload: 1 }], { callbacks }), "labels");
   await compare(({ schedules }) => schedules.set(queue, "a", 1, { cron: "0 6 * * *", task: { labels } }), "labels");
 });

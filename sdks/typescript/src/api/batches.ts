@@ -169,7 +169,8 @@ export function resultsQuery(options: BatchResultOptions): Query {
 /** @internal Returns a row of the results for the application. Throws if the server has ignored the option `queue`. */
 export function resultRow<Result>(row: BatchResult<Result>, { queue }: BatchResultOptions): BatchResult<Result> {
   if (queue === undefined || row.command !== undefined) return guarded(row);
-  throw new CodeqError("invalid_filter", "the server has ignored the queue of the results; this filter needs codeq 0.6", { field: "command" });
+  const text = "the server has ignored the queue of the results; this filter needs codeq 0.6";
+  throw new CodeqError("invalid_filter", text, { field: "command" });
 }
 
 const OPTIONS: Record<keyof BatchOptions, true> = {

@@ -115,7 +115,7 @@ export class Schedules<H = Handlers> {
     const { path, body } = declarationOf(owner, schedules, this.#routes.calls.settings);
     const declaration = await this.#routes.set<Declaration>("PUT", path, body);
     if (!declaration.inEffect) {
-      const advice = "to roll back, repeat the call when the newer list has not been declared for 2 minutes, or run a worker with schedules";
+      const advice = "to roll back, repeat the call when the newer list has not been declared for 2 minutes, or use a worker";
       const detail = `the schedules of ${owner} are unchanged, because a newer list has superseded this one; ${advice}`;
       this.#routes.calls.settings.onWarning({ field: "schedules", detail });
     }

@@ -2,8 +2,8 @@
  * A worker: runs a handler for each task that it claims, and reports the outcomes.
  *
  * It stops in phases. First it claims no more tasks, and running handlers have `graceMs` to finish. Then it aborts the signals of the
- * remaining handlers, which have `stopMs` to end. Finally it returns the remaining tasks, or with `countInterrupted` fails their attempts, and
- * ignores what their handlers still do. It extends the leases in all phases.
+ * remaining handlers, which have `stopMs` to end. Finally it returns the remaining tasks, or with `countInterrupted` fails their attempts,
+ * and ignores what their handlers still do. It extends the leases in all phases.
  * If an operator drains the worker, the first phase has no time limit until the worker is also stopped.
  */
 import { once, setMaxListeners } from "node:events";
