@@ -1,4 +1,4 @@
-//! PostgreSQL and PgBouncer from Debian's packages, as processes of a test, in a temporary folder and on loopback ports.
+//! PostgreSQL and PgBouncer from Debian's packages, as processes of a test: in a temporary folder, on loopback ports.
 
 use std::fs::Permissions;
 use std::net::SocketAddr;

@@ -120,9 +120,8 @@ pub(super) fn malformed_rows(site: &mut Site) -> Result<()> {
     ensure!(peak < MEMORY_BYTES_MAX, "the relay has used {} MiB", peak >> 20);
     site.expect(&site.postgres.url(), &["--status", "--max-lag=1h"], 6, r#""held":103,"refused":10"#)?;
 
-    site.postgres.sql(
-        r#"UPDATE codeq_outbox SET task = (task::jsonb || '{"priority": 0}')::json, error = NULL WHERE error ~ 'integer'"#,
-    )?;
+    let corrected = r#"(task::jsonb || '{"priority": 0}')::json"#;
+    site.postgres.sql(&format!("UPDATE codeq_outbox SET task = {corrected}, error = NULL WHERE error ~ 'integer'"))?;
     site.wait_for_tasks("odd", (0..10).chain([0, 11, 12]))?;
     site.postgres.sql("DELETE FROM codeq_outbox WHERE error IS NOT NULL OR pg_column_size(task) > 1000")?;
     site.wait_for_tasks("odd", (0..10).chain([0, 11, 12, 10]))?;

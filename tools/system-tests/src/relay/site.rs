@@ -1,5 +1,6 @@
 //! The database and the cluster of a test, and the relays between them.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -71,13 +72,17 @@ impl Site {
         self.postgres.sql(&format!("INSERT INTO codeq_outbox (task) {tasks}")).map(drop)
     }
 
-    /// Waits until a query returns `expected`.
+    /// Waits until a query returns `expected`, for as long as it returns new results.
     pub(super) fn wait_for(&self, query: &str, expected: &str) -> Result<()> {
-        eventually(PATIENCE, || {
-            let found = self.postgres.sql(query)?;
-            ensure!(found == expected, "{query} returns {found}, not {expected}");
-            Ok(())
-        })
+        let mut seen = BTreeSet::new();
+        while !seen.contains(expected) {
+            eventually(PATIENCE, || {
+                let found = self.postgres.sql(query)?;
+                ensure!(seen.insert(found.clone()), "{query} returns {found}, not {expected}");
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
 
     /// Waits until the table has exactly this number of held and of refused rows, and no others.

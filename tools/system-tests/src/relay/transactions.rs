@@ -67,10 +67,8 @@ impl Transaction {
         }
         let pause = if self.is_late { "SELECT pg_sleep(0.15);" } else { "" };
         let end = if self.commits { "COMMIT" } else { "ROLLBACK" };
-        let number = self.number;
-        format!(
-            "BEGIN; INSERT INTO orders VALUES ({number}); INSERT INTO codeq_outbox (task) VALUES ('{task}'); {pause} {end};\n"
-        )
+        let order = format!("INSERT INTO orders VALUES ({})", self.number);
+        format!("BEGIN; {order}; INSERT INTO codeq_outbox (task) VALUES ('{task}'); {pause} {end};\n")
     }
 }
 
