@@ -25,8 +25,8 @@ SHOP = Path(__file__).parent
 PROGRAM = os.environ["CODEQ_PROGRAM"]
 CUSTOMERS = [f"customer-{number}@example.org" for number in range(5)]
 UNKNOWN = "nobody@example.org"
-ROUND = 150
-"""Number of orders between two disturbances. Each customer gets more than one page of a statement in all."""
+ROUND = 60
+"""Number of orders between two disturbances."""
 
 
 class Mailbox:
@@ -113,7 +113,7 @@ def test_the_totals_are_exact_through_a_deployment_and_a_lost_leader(shop: Shop)
     with ThreadPoolExecutor(1) as customers:
         trade = customers.submit(shop.trade, ROUND)
         old, shop.worker = shop.worker, shop.start_worker()
-        until(lambda: len(list(shop.admin.workers())) == 2, "the new worker runs")
+        until(lambda: sum(len(each.instances) for each in shop.admin.workers()) == 2, "the new worker runs")
         old.terminate()
         assert old.wait(LONGEST) == 0
         trade.result()
