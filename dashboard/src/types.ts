@@ -319,6 +319,8 @@ export interface components {
     BatchResult: {
       /** @description The child batch for which it stands. It has a result with `include=children`. */
       childBatchId?: string;
+      /** @description Its queue. A child batch has none. */
+      command?: string;
       /** @description The error of a task that has not completed. */
       error?: string;
       /** @description The name by which other tasks depend on it. */
@@ -327,6 +329,8 @@ export interface components {
       noResult?: boolean;
       /** @description Its number in the batch. */
       number: number;
+      /** @description The number of the task that has added it. */
+      parent?: number;
       /** @description The result of a completed task. */
       result?: unknown;
       /** @description The task has completed, but its result is no longer kept. */
@@ -1297,7 +1301,7 @@ export interface components {
          * @description How long the idempotency key is bound.
          * @enum {string|null}
          */
-        idempotencyMode?: "window" | "untilEnded" | "replace" | null;
+        idempotencyMode?: "window" | "untilEnded" | "replace" | "debounce" | null;
         /** @description Names with values, for searches. */
         labels?: {
           [key: string]: string;
@@ -1768,7 +1772,7 @@ export interface components {
        * @description How long the idempotency key is bound.
        * @enum {string|null}
        */
-      idempotencyMode?: "window" | "untilEnded" | "replace" | null;
+      idempotencyMode?: "window" | "untilEnded" | "replace" | "debounce" | null;
       /** @description Names with values, for searches. */
       labels?: {
         [key: string]: string;
@@ -2766,7 +2770,7 @@ export interface components {
       /** @description Always true. */
       ok: boolean;
     };
-    /** @description A failed attempt, and the payload of the next one. `maxAttempts` increases by one, and the saved state is cleared. */
+    /** @description A failed attempt, and the payload of the next one. `maxAttempts` increases by one. The saved state is cleared. */
     Resubmit: {
       /** @description Delay until the next attempt. */
       delaySeconds?: number | null;
@@ -3341,7 +3345,7 @@ export interface components {
        * @description How long the idempotency key is bound. If absent, for the idempotency window.
        * @enum {string}
        */
-      idempotencyMode?: "window" | "untilEnded" | "replace";
+      idempotencyMode?: "window" | "untilEnded" | "replace" | "debounce";
       /** @description The process that holds the lease, if it has a name. Absent in the response to a claim. */
       instance?: string;
       /** @description Names with values, for searches. */
