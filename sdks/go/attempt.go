@@ -21,6 +21,8 @@ type running struct {
 	saved     savedState
 	log       attemptLog
 	children  occurrences
+	// countsInterrupted is the option [CountInterrupted] of the worker.
+	countsInterrupted bool
 }
 
 type runningKey struct{}
@@ -46,9 +48,19 @@ func failedVerdict(task *Task, err error, isRetryable bool) verdict {
 	return verdict{outcome: failedOutcome(task, err.Error(), isRetryable), err: err}
 }
 
+// unfinishedVerdict fails the attempt of a handler that has not returned after its context ended for reason.
+func unfinishedVerdict(task *Task, reason error) verdict {
+	found := failedVerdict(task, fmt.Errorf("%w; the handler has not returned", reason), true)
+	found.outcome.cause = causeOf(reason)
+	return found
+}
+
 // process runs the handler of a task, reports the outcome and frees the slot.
 func (w *Worker) process(base context.Context, task *Task, received time.Time) {
-	current := &running{task: task, client: w.client, log: attemptLog{worker: w, task: task, base: base, received: received}}
+	current := &running{
+		task: task, client: w.client, log: attemptLog{worker: w, task: task, base: base, received: received},
+		countsInterrupted: w.countsInterrupted,
+	}
 	values := context.WithValue(base, runningKey{}, current)
 	if task.TraceParent != "" {
 		values = WithTrace(values, Trace{task.TraceParent, task.TraceState})
@@ -123,14 +135,14 @@ func verdictOf(current *running, value any, err, ended error) verdict {
 			return failedVerdict(task, invalid, true)
 		}
 		return verdict{delay: later.delay}
-	} else if errors.Is(err, ErrRelease) || !isExplicit && errors.Is(ended, ErrStopping) {
+	} else if errors.Is(err, ErrRelease) || !isExplicit && ended == ErrStopping && !current.countsInterrupted {
 		return verdict{}
 	} else if errors.Is(err, errNoCapacity) && !(isExplicit && failure.isPermanent) {
 		return verdict{delay: capacityDelay, err: err}
 	}
 	cause := causeOf(err)
-	if ended == ErrTimeout && !errors.Is(err, ErrTimeout) {
-		err = fmt.Errorf("%w: %w", ErrTimeout, err)
+	if (ended == ErrTimeout || ended == ErrStopping && !isExplicit) && !errors.Is(err, ended) {
+		err = fmt.Errorf("%w: %w", ended, err)
 	}
 	var delay *float64
 	if isExplicit && !failure.isPermanent {

@@ -95,10 +95,14 @@ type BatchResult struct {
 	Error    string `json:"error"`
 	// Skipped reports whether the batch continues without the task. Its state is [Cancelled].
 	Skipped bool `json:"skipped"`
+	// Queue is empty for a child batch, and with a server before 0.6.
+	Queue string `json:"command"`
+	// Parent is the number of the task that has added it, or nil.
+	Parent *int `json:"parent"`
 }
 
-// DecodeResult parses the result as [Task.DecodeResult] does. It fails if the task has not completed or the result is
-// missing. Without [ResultOptions.Children], it leaves target unchanged for a child batch.
+// DecodeResult parses the result as [Task.DecodeResult] does. It fails if the result is missing, or with the task's
+// error if the task has not completed. Without [ResultOptions.Children], it leaves target unchanged for a child batch.
 func (r *BatchResult) DecodeResult(target any) error {
 	switch {
 	case r.Skipped:
@@ -106,7 +110,7 @@ func (r *BatchResult) DecodeResult(target any) error {
 	case r.NoResult:
 		return fmt.Errorf("codeq: the child batch %s has no result: it has no final task", r.ChildBatchID)
 	case r.State != Completed:
-		return fmt.Errorf("codeq: task number %d of the batch has no result: it is %s", r.Number, r.State)
+		return fmt.Errorf("codeq: task number %d of the batch has no result: %s", r.Number, describeEnd(r.State, r.Error))
 	case r.ResultOmitted:
 		return fmt.Errorf("codeq: the server no longer keeps the result of task number %d of the batch", r.Number)
 	}
@@ -122,6 +126,22 @@ func (c *Client) BatchResults(ctx context.Context, id string, paging Paging) (*P
 // AllBatchResults returns an iterator over all pages of [Client.BatchResults]. It ends after an error.
 func (c *Client) AllBatchResults(ctx context.Context, id string) func(yield func(BatchResult, error) bool) {
 	return c.AllBatchResultsWith(ctx, id, ResultOptions{})
+}
+
+// AllBatchResultsOf is [Client.AllBatchResults] with only the tasks of queues, and without child batches. It fails
+// without a queue, and with a server before 0.6.
+func (c *Client) AllBatchResultsOf(ctx context.Context, id string, queues ...string) func(yield func(BatchResult, error) bool) {
+	return allPages(func(paging Paging) (*Page[BatchResult], error) {
+		if len(queues) == 0 || slices.Contains(queues, "") {
+			return nil, invalid("invalid queues %q: name the queues whose results you want", queues)
+		}
+		page, err := list[BatchResult](ctx, c, batchPath(id, "/results"), "results", query{"command": queues}, paging)
+		if err == nil && slices.ContainsFunc(page.Items, func(row BatchResult) bool { return row.Queue == "" }) {
+			text := "the server cannot select results by queue; this needs codeq 0.6"
+			return nil, &Error{Code: invalidFilter, Message: text, Definite: true, Field: "command"}
+		}
+		return page, err
+	})
 }
 
 // ResultOptions extend the results of a batch.

@@ -123,14 +123,29 @@ func BatchResults(ctx context.Context) func(yield func(BatchResult, error) bool)
 	return BatchResultsWith(ctx, ResultOptions{})
 }
 
+// BatchResultsOf is [BatchResults] with only the tasks of queues; see [Client.AllBatchResultsOf].
+func BatchResultsOf(ctx context.Context, queues ...string) func(yield func(BatchResult, error) bool) {
+	current, err := runningInBatch(ctx)
+	if err != nil {
+		return func(yield func(BatchResult, error) bool) { yield(BatchResult{}, err) }
+	}
+	return current.client.AllBatchResultsOf(ctx, current.task.BatchID, queues...)
+}
+
 // BatchResultsWith is [BatchResults] with options.
 func BatchResultsWith(ctx context.Context, options ResultOptions) func(yield func(BatchResult, error) bool) {
-	current, err := runningOf(ctx, "BatchResults")
-	if err == nil && current.task.BatchID == "" {
-		err = &Error{Code: NotInBatch, Message: "task " + current.task.ID + " belongs to no batch", Definite: true}
-	}
+	current, err := runningInBatch(ctx)
 	if err != nil {
 		return func(yield func(BatchResult, error) bool) { yield(BatchResult{}, err) }
 	}
 	return current.client.AllBatchResultsWith(ctx, current.task.BatchID, options)
+}
+
+// runningInBatch returns the attempt to which ctx belongs, if its task has a batch.
+func runningInBatch(ctx context.Context) (*running, error) {
+	current, err := runningOf(ctx, "BatchResults")
+	if err == nil && current.task.BatchID == "" {
+		return nil, &Error{Code: NotInBatch, Message: "task " + current.task.ID + " belongs to no batch", Definite: true}
+	}
+	return current, err
 }

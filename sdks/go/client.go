@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -34,6 +35,8 @@ type Client struct {
 	isClosed atomic.Bool
 	// isCut says that the client has logged an outage that has not ended yet.
 	isCut atomic.Bool
+	// keylessQueues contains the queues for which the client has warned of a KeyMode without a key.
+	keylessQueues sync.Map
 	// fault is an invalid option. Each call returns it.
 	fault *Error
 }

@@ -20,6 +20,9 @@ const (
 
 // A cluster is what all clients of the process with the same endpoints share. It outlasts them.
 type cluster struct {
+	// workers contains the queues of the workers that have not stopped.
+	workers queueCounts
+
 	producer producer
 	// links serves the clients without a transport of their own, so that those that are never closed leave no
 	// connections behind. users is the number of such clients that are open.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http"
 	"slices"
@@ -32,10 +33,21 @@ func (c *Client) beginCreation(item *creation) {
 	switch {
 	case item.wire.Key != "":
 	case item.wire.KeyMode != "":
+		c.warnOfMissingKey(item.wire)
 		item.wire.Key = randomHex(16)
 	default:
 		item.key = c.cluster.producer.begin()
 		item.wire.Key = item.key.text
+	}
+}
+
+// warnOfMissingKey logs once for each queue that the mode of a task without a key has no effect.
+func (c *Client) warnOfMissingKey(task *wireTask) {
+	if task.KeyMode == "window" {
+		return
+	}
+	if _, hasWarned := c.keylessQueues.LoadOrStore(task.Queue, true); !hasWarned {
+		slog.Warn("KeyMode has no effect without a Key, so each call creates a task", "queue", task.Queue, "mode", task.KeyMode)
 	}
 }
 

@@ -3,6 +3,7 @@ package codeq
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"slices"
@@ -22,9 +23,15 @@ type Declaration struct {
 }
 
 // DeclareSchedules sets the schedules of an owner, such as an application, and deletes its other ones. A list that a
-// newer one has superseded changes nothing while that one is repeated. [Schedules] makes a worker repeat it.
+// newer one has superseded changes nothing while that one is repeated, and the client logs a warning. [Schedules] makes
+// a worker repeat the list until it takes effect.
 func (c *Client) DeclareSchedules(ctx context.Context, owner string, schedules ...NewSchedule) (*Declaration, error) {
-	return c.declare(ctx, owner, schedules, c.retryFor)
+	answer, err := c.declare(ctx, owner, schedules, c.retryFor)
+	if err == nil && !answer.InEffect {
+		slog.Warn("the schedules are unchanged, because a newer list has superseded this one; to roll back, repeat the call "+
+			"when the newer list has not been declared for 2 minutes, or run a worker with codeq.Schedules", "owner", owner)
+	}
+	return answer, err
 }
 
 type declaredSchedule struct {

@@ -38,6 +38,7 @@ const (
 	TaskNotFound        Code = "task_not_found"
 
 	batchTooLarge  Code = "batch_too_large"
+	invalidFilter  Code = "invalid_filter"
 	leaseLost      Code = "lease_lost"
 	notInProgress  Code = "not_in_progress"
 	notOwner       Code = "not_owner"

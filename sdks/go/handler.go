@@ -14,7 +14,8 @@ var (
 	ErrLeaseLost = errors.New("codeq: the lease of the task is lost")
 	// ErrCancelled: a client cancelled the task. If the handler returns an error, the task ends as cancelled.
 	ErrCancelled = errors.New("codeq: the task is cancelled")
-	// ErrStopping: the worker is stopping. If the handler returns an error, another worker repeats the task, and the attempt does not count.
+	// ErrStopping: the worker is stopping. If the handler returns an error, another worker repeats the task. The attempt
+	// counts only with [CountInterrupted].
 	ErrStopping = errors.New("codeq: the worker is stopping")
 	// ErrTimeout: the time of [AttemptTimeout] is almost over. It wraps [context.DeadlineExceeded].
 	ErrTimeout = fmt.Errorf("codeq: the time for the attempt is over: %w", context.DeadlineExceeded)
@@ -70,7 +71,8 @@ func CurrentTask(ctx context.Context) *Task {
 }
 
 // ReportProgress records the progress of the task of the handler to which ctx belongs: 0 to 100 percent, and a remark. Clients see both in
-// the task. The handler can ignore an error.
+// the task. The handler can ignore an error. If the task was cancelled or its lease is lost, the context of the handler has ended when
+// the call returns.
 func ReportProgress(ctx context.Context, percent int, text string) error {
 	current, err := runningOf(ctx, "ReportProgress")
 	if err != nil {
@@ -84,7 +86,13 @@ func ReportProgress(ctx context.Context, percent int, text string) error {
 		Progress   int     `json:"progress"`
 		Text       string  `json:"progressText"`
 	}{task.LeaseToken, float64(task.LeaseMs) / 1000, percent, text}
-	_, err = current.client.do(ctx, post(taskPath(task.ID, "/heartbeat"), beat), nil)
+	var answer extension
+	_, err = current.client.do(ctx, post(taskPath(task.ID, "/heartbeat"), beat), &answer)
+	if isLost(err) {
+		current.held.cancel(ErrLeaseLost)
+	} else if answer.CancelRequested {
+		current.held.cancel(ErrCancelled)
+	}
 	return err
 }
 

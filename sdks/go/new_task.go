@@ -22,7 +22,8 @@ type NewTask struct {
 	// Key is the idempotency key. Creating a task again with the same key returns the first task. Without a key, the
 	// client generates one, so that a repeated request creates no second task.
 	Key string
-	// KeyMode is how long Key is bound to the task. Default: for a day after its creation.
+	// KeyMode is how long Key is bound to the task. Default: for a day after its creation. Without Key, it has no
+	// effect, and the client logs a warning.
 	KeyMode KeyBinding
 	// OrderingKey makes the tasks of the queue with the same ordering key run one after the other.
 	OrderingKey string
@@ -48,8 +49,11 @@ type KeyBinding string
 const (
 	// UntilEnded binds the key until the task has ended.
 	UntilEnded KeyBinding = "untilEnded"
-	// Replace does the same, but a new task replaces one that still waits.
+	// Replace does the same, but a new task replaces one that still waits. While the task runs, a new one is discarded.
 	Replace KeyBinding = "replace"
+	// Debounce is like Replace, but while the task runs, a new one waits for it. The key is also the ordering key. It
+	// needs a server of version 0.6.
+	Debounce KeyBinding = "debounce"
 )
 
 // A Backoff is the delays between the attempts of a task. Fields that are not set have the values of the queue.

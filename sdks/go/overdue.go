@@ -2,7 +2,6 @@ package codeq
 
 import (
 	"context"
-	"fmt"
 	"time"
 )
 
@@ -32,9 +31,7 @@ func timeLimits(limit time.Duration) (deadline, overdue time.Duration) {
 func (w *Worker) giveUp(held *lease, reason error) {
 	if w.leases.markOverdue(held) {
 		defer w.freeOverdueSlot()
-		found := failedVerdict(held.task, fmt.Errorf("%w; the handler has not returned", reason), true)
-		found.outcome.cause = causeOf(reason)
-		w.conclude(context.WithoutCancel(held.ctx), held, found)
+		w.conclude(context.WithoutCancel(held.ctx), held, unfinishedVerdict(held.task, reason))
 	}
 }
 

@@ -62,7 +62,7 @@ var shapes = []struct {
 	{WorkerInfo{}, "Worker", `instances lastExtendAt nodes waiting`},
 	{cancellation{}, "Cancel", ``},
 	{childrenRequest{}, "Children", ``},
-	{claimRequest{}, "ClaimBatch", `command`},
+	{claimRequest{}, "ClaimBatch", `command freeSlots`},
 	{declaredSchedule{}, "DeclaredSchedule", ``},
 	{heartbeat{}, "HeartbeatItem", `progress progressText`},
 	{outcome{}, "ResultItem", ``},

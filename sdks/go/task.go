@@ -147,19 +147,27 @@ func (d *Dependency) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plain)(d))
 }
 
-// DecodeResult parses the result as [Task.DecodeResult] does. It fails if the task has not completed or the result is
-// omitted.
+// DecodeResult parses the result as [Task.DecodeResult] does. It fails if the result is omitted, or with the task's
+// error if the task has not completed.
 func (d *Dependency) DecodeResult(target any) error {
 	if d.Skipped {
 		return fmt.Errorf("codeq: the dependency %q has no result: it was skipped", d.Name)
 	}
 	if d.State.HasEnded() && d.State != Completed {
-		return fmt.Errorf("codeq: the dependency %q has no result: it is %s", d.Name, d.State)
+		return fmt.Errorf("codeq: the dependency %q has no result: %s", d.Name, describeEnd(d.State, d.Error))
 	}
 	if d.ResultOmitted {
 		return fmt.Errorf("codeq: the result of %q is too large to be included; read it from task %s or with BatchResults", d.Name, d.TaskID)
 	}
 	return decodeResult(d.TaskID, d.Result, target)
+}
+
+// describeEnd returns why a task that has not completed has no result.
+func describeEnd(state State, reason string) string {
+	if reason == "" {
+		return "it is " + string(state)
+	}
+	return "it is " + string(state) + ": " + reason
 }
 
 // DecodeResult parses the result of a completed task into the value to which target points.

@@ -15,8 +15,8 @@ import (
 const (
 	defaultSlots = 8
 	// stopTime is the time for handlers to return after their contexts were cancelled, and hurriedStopTime the same
-	// after the context of Shutdown has ended.
-	stopTime, hurriedStopTime = 5 * time.Second, time.Second
+	// after the context of Shutdown has ended. With the default grace, a stop ends before Kubernetes's limit of 30 s.
+	stopTime, hurriedStopTime = 3 * time.Second, time.Second
 	// lastReports is the time for the last reports and releases.
 	lastReports = 5 * time.Second
 )
@@ -40,6 +40,8 @@ type Worker struct {
 	grace        time.Duration
 	instance     string
 	log          *slog.Logger
+	// countsInterrupted says that an attempt fails if the stop interrupts it.
+	countsInterrupted bool
 
 	// free has an element for each free slot, and spare one for each further result that may wait for the server
 	// without a slot.
@@ -107,8 +109,13 @@ func Slots(slots int) WorkerOption { return func(w *Worker) { w.slots, w.hasSlot
 func Lease(length time.Duration) WorkerOption { return func(w *Worker) { w.lease = length } }
 
 // Grace sets how long running handlers may continue after the context of [Worker.Run] has ended. Then the worker cancels their contexts
-// and waits 5 s more. Default: 25 s.
+// and waits 3 s more. Default: 25 s.
 func Grace(longest time.Duration) WorkerOption { return func(w *Worker) { w.grace = longest } }
+
+// CountInterrupted makes an attempt fail if the stop of the worker interrupts it, as after a crash. So a task with one
+// attempt becomes a dead letter and does not run again. A handler can still return [ErrRelease]. By default, the task
+// returns to its queue and the attempt does not count.
+func CountInterrupted() WorkerOption { return func(w *Worker) { w.countsInterrupted = true } }
 
 // Instance sets the name by which the server tells this process from others with the same token: up to 64 letters,
 // digits and ".", "_", ":" or "-". The policy maxConsumers counts these names. Default: the host and the process id.
@@ -141,6 +148,7 @@ func (c *Client) Worker(options ...WorkerOption) *Worker {
 	for queue, handle := range worker.handlers {
 		worker.handlers[queue] = wrap(handle, worker.middleware)
 	}
+	c.cluster.workers.add(worker.queues(), 1)
 	return worker
 }
 
@@ -150,7 +158,7 @@ func (c *Client) Worker(options ...WorkerOption) *Worker {
 // If an operator drains the worker, it claims no more tasks, waits for running handlers without a time limit, and returns nil.
 //
 // Run returns an error if the worker cannot start, if the server refuses its claims, or if handlers did not return in time. The tasks of
-// such handlers are released.
+// such handlers are released, or with [CountInterrupted] their attempts fail.
 func (w *Worker) Run(ctx context.Context) error {
 	if !w.begin() {
 		return invalid("the worker was already started; create another one")
@@ -179,6 +187,7 @@ func (w *Worker) check() error {
 
 func (w *Worker) run(ctx context.Context) error {
 	defer close(w.done)
+	defer w.client.cluster.workers.add(w.queues(), -1)
 	if err := w.check(); err != nil {
 		return err
 	}
@@ -237,17 +246,23 @@ func (w *Worker) finish(base context.Context, claimsEnded <-chan struct{}) error
 	<-claimsEnded
 	left := w.leases.abandon()
 	for _, held := range left {
+		var found verdict
+		if w.countsInterrupted {
+			found = unfinishedVerdict(held.task, ErrStopping)
+		}
 		go func() {
 			defer w.giveBack(1)
-			held.log.close()
-			w.record(base, w.release(base, held.task, 0))
+			w.conclude(base, held, found)
 		}()
 	}
 	w.waitIdle(base, lastReports)
-	if len(left) > 0 {
-		return fmt.Errorf("codeq: %d handlers did not stop in time; their tasks are released", len(left))
+	switch {
+	case len(left) == 0:
+		return nil
+	case w.countsInterrupted:
+		return fmt.Errorf("codeq: %d handlers did not stop in time; their attempts have failed", len(left))
 	}
-	return nil
+	return fmt.Errorf("codeq: %d handlers did not stop in time; their tasks are released", len(left))
 }
 
 // Shutdown stops the worker and waits until [Worker.Run] has returned. Running handlers may continue until ctx ends or
@@ -260,6 +275,8 @@ func (w *Worker) Shutdown(ctx context.Context) {
 	if isStarted {
 		defer context.AfterFunc(ctx, w.hurry)()
 		<-w.done
+	} else {
+		w.client.cluster.workers.add(w.queues(), -1)
 	}
 }
 

@@ -38,6 +38,8 @@ type member struct {
 	ifFailed     codeq.FailureRule
 	// isFinal says that the member has dependsOnAll, or depends on such a member.
 	isFinal bool
+	// parent is the number of the member that has added this one, or nil.
+	parent *int
 }
 
 type dependency struct {
@@ -145,7 +147,7 @@ func (s *Server) startMember(b *batch, m *member) {
 	for _, dependency := range m.dependsOn {
 		on := dependency.on
 		m.task.DependsOn = append(m.task.DependsOn, object{
-			"name": on.name, "taskId": on.task.ID, "state": on.state(), "result": on.task.result,
+			"name": on.name, "taskId": on.task.ID, "state": on.state(), "result": on.task.result, "error": on.task.Error,
 		})
 	}
 	m.task.BatchID, m.task.batch = b.id, b
@@ -184,16 +186,20 @@ func (s *Server) batchResults(request *http.Request) (int, any) {
 	if found == nil {
 		return noBatch(request)
 	}
-	results := []object{}
+	results, queues := []object{}, request.URL.Query()["command"]
 	for number, m := range found.members {
-		if m.isFinal || !m.state().HasEnded() {
+		isSelected := queues == nil || m.task != nil && slices.Contains(queues, m.task.Queue)
+		if !isSelected || m.isFinal || !m.state().HasEnded() {
 			continue
 		}
-		result := object{"number": number, "name": m.name, "state": m.state()}
+		result := object{"number": number, "name": m.name, "state": m.state(), "parent": m.parent}
 		if m.child != nil {
 			result["childBatchId"] = m.child.id
-		} else if result["taskId"] = m.task.ID; m.task.result != nil {
-			result["result"] = m.task.result
+		} else {
+			result["taskId"], result["command"], result["error"] = m.task.ID, m.task.Queue, m.task.Error
+			if m.task.result != nil {
+				result["result"] = m.task.result
+			}
 		}
 		results = append(results, result)
 	}

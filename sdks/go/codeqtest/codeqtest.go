@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,19 +18,15 @@ import (
 	"codeq"
 )
 
-const (
-	payloadBytes = 1 << 20
-	maxAttempts  = 5
-)
-
-var queueName = regexp.MustCompile(`^[A-Za-z0-9._:-]{1,128}$`)
+const maxAttempts = 5
 
 // A Server is a queue server that keeps its tasks in memory. Create it with [NewServer].
 //
 // It creates, reads, awaits, cancels and delivers tasks. They are ready at once, whatever their delay or backoff, and
 // leases do not expire. Handlers can log, save state and add to their batches. Batches can be created, extended and
-// read with their results. Neither batches nor logs have limits on their size. The server logs one warning for each
-// option that it ignores, and for schedules. Other calls, such as those for lists, fail with the code route_not_found.
+// read with their results. Neither batches nor logs have limits on their size. The server refuses the invalid options of
+// a task as a real one does. It logs one warning for each option that it ignores, and for schedules. Other calls, such as
+// those for lists, fail with the code route_not_found.
 //
 // It is also an [http.Handler], so that [net/http/httptest.NewServer] makes it available to other processes.
 type Server struct {
@@ -173,6 +168,11 @@ type task struct {
 	SavedState map[string]json.RawMessage `json:"savedState,omitempty"`
 	HasLogs    bool                       `json:"hasLogs,omitempty"`
 
+	ignoredOptions
+
+	// follows is the previous debounced task with the same key.
+	follows *task
+
 	result json.RawMessage
 	logs   []attemptLog
 	// instance and claimedAt describe the last claim.
@@ -275,20 +275,10 @@ func (s *Server) makeReady(t *task) {
 // taskID returns the id of the task with a number, from 0.
 func taskID(number int) string { return "task-" + strconv.Itoa(number+1) }
 
-// check returns the refusal of an invalid new task, or nil.
-func (t *task) check() (status int, refusal any) {
-	if !queueName.MatchString(t.Queue) {
-		return refuse(400, "invalid_command", fmt.Sprintf("invalid queue name %q", t.Queue))
-	}
-	if len(t.Payload) > payloadBytes {
-		return refuse(413, "payload_too_large", fmt.Sprintf("the payload has more than %d bytes", payloadBytes))
-	}
-	return 0, nil
-}
-
 // store gives a new task its id and makes it ready. The caller holds the mutex.
 func (s *Server) store(new *task) {
 	new.ID, new.CreatedAt = taskID(len(s.tasks)), time.Now()
+	new.ignoredOptions = ignoredOptions{}
 	if new.MaxAttempts == 0 {
 		new.MaxAttempts = maxAttempts
 	}
@@ -300,7 +290,8 @@ func (s *Server) add(new *task, header http.Header) (int, any, bool) {
 	new.TraceParent, new.TraceState = header.Get("Traceparent"), header.Get("Tracestate")
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if status, refusal := new.check(); refusal != nil {
+	if fault := new.check(); fault != nil {
+		status, refusal := fault.refusal("")
 		return status, refusal, false
 	}
 	first, bind, isSettled := s.lookUpKey(new)
@@ -308,11 +299,14 @@ func (s *Server) add(new *task, header http.Header) (int, any, bool) {
 		status, body := refuse(409, "sequence_settled", "the producer has settled this sequence number")
 		return status, body, false
 	}
-	isBoundByEnd := new.KeyMode == codeq.UntilEnded || new.KeyMode == codeq.Replace
+	replaces := new.KeyMode == codeq.Replace || new.KeyMode == codeq.Debounce
+	isBoundByEnd := replaces || new.KeyMode == codeq.UntilEnded
 	switch {
 	case first == nil || isBoundByEnd && first.State.HasEnded():
-	case new.KeyMode == codeq.Replace && first.State == codeq.Ready:
+	case replaces && first.State == codeq.Ready:
 		s.end(first, "REPLACED")
+	case new.KeyMode == codeq.Debounce:
+		// The new task takes over the key of the running one.
 	case isBoundByEnd:
 		return http.StatusAccepted, *first, true
 	default:
@@ -325,6 +319,9 @@ func (s *Server) add(new *task, header http.Header) (int, any, bool) {
 			s.warn("changed options under the same idempotencyKey")
 		}
 		return http.StatusAccepted, *first, true
+	}
+	if first != nil && first.KeyMode == codeq.Debounce && new.KeyMode == codeq.Debounce {
+		new.follows = first
 	}
 	s.store(new)
 	bind()
@@ -393,7 +390,7 @@ func (s *Server) claim(request *http.Request) (int, any) {
 			return false
 		}
 		s.ready = slices.DeleteFunc(s.ready, func(t *task) bool {
-			if len(claimed) == body.Count || !slices.Contains(body.Commands, t.Queue) {
+			if len(claimed) == body.Count || !slices.Contains(body.Commands, t.Queue) || t.isHeldBack() {
 				return false
 			}
 			t.State, t.LeaseMs = codeq.Leased, int64(body.LeaseSeconds*1000)
@@ -447,6 +444,9 @@ func (s *Server) extendOne(request *http.Request) (int, any) {
 		LeaseToken, ProgressText string
 		Progress                 int
 	}](request)
+	if beat.Progress < 0 || beat.Progress > 100 {
+		return invalidField("progress", "be between 0 and 100").refusal("")
+	}
 	if found := s.leased(request.PathValue("id"), beat.LeaseToken); found != nil {
 		found.Progress, found.ProgressText = beat.Progress, beat.ProgressText
 		return http.StatusOK, object{"ok": true, "leaseMs": found.LeaseMs, "cancelRequested": found.CancelRequested}

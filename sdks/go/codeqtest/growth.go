@@ -42,18 +42,20 @@ func (d *newDependency) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plain)(d))
 }
 
-// add adds all tasks, or none if it returns a refusal.
-func (b *batch) add(tasks []json.RawMessage) (status int, refusal any) {
+// add adds all tasks, or none if it returns a refusal. parent is the number of the member that adds them, or nil.
+func (b *batch) add(tasks []json.RawMessage, parent *int) (status int, refusal any) {
 	members, named := slices.Clip(b.members), maps.Clone(b.named)
-	for _, text := range tasks {
+	for place, text := range tasks {
 		var new newMember
 		// The client wrote the body itself.
 		_ = json.Unmarshal(text, &new)
-		if status, refusal := new.check(); refusal != nil {
-			return status, refusal
+		if fault := new.checkInBatch(); fault != nil {
+			return fault.refusal(fmt.Sprintf("tasks[%d].", place))
 		}
 		new.State = waiting
-		m := &member{name: new.Name, task: &new.task, dependsOnAll: new.DependsOnAll, ifFailed: new.IfFailed, isFinal: new.DependsOnAll}
+		m := &member{
+			name: new.Name, task: &new.task, dependsOnAll: new.DependsOnAll, ifFailed: new.IfFailed, isFinal: new.DependsOnAll, parent: parent,
+		}
 		for _, wanted := range new.DependsOn {
 			on := named[wanted.Name]
 			if on == nil {
@@ -75,11 +77,21 @@ func (b *batch) add(tasks []json.RawMessage) (status int, refusal any) {
 
 // addBatch stores a batch, unless it returns a refusal. The caller holds the mutex.
 func (s *Server) addBatch(new newBatch) (created *batch, status int, refusal any) {
+	if fault := checkLabels(new.Labels); fault != nil {
+		status, refusal = fault.refusal("")
+		return nil, status, refusal
+	}
+	for when, callback := range new.Callbacks {
+		if fault := callback.checkInBatch(); fault != nil {
+			status, refusal = fault.refusal("callbacks." + when + ".")
+			return nil, status, refusal
+		}
+	}
 	created = &batch{
 		id: "batch-" + strconv.Itoa(len(s.batches)+1), name: new.Name, labels: new.Labels, isSealed: !new.Open,
 		callbacks: new.Callbacks, named: map[string]*member{},
 	}
-	if status, refusal = created.add(new.Tasks); refusal == nil {
+	if status, refusal = created.add(new.Tasks, nil); refusal == nil {
 		s.batches = append(s.batches, created)
 	}
 	return created, status, refusal
@@ -123,7 +135,7 @@ func (s *Server) addToBatch(request *http.Request) (int, any) {
 	return s.once(requestKey(request), func() (_ *batch, status int, refusal any) {
 		if found.isSealed && len(body.Tasks) > 0 {
 			status, refusal = refuse(409, "batch_sealed", "the batch is sealed")
-		} else if status, refusal = found.add(body.Tasks); refusal == nil && body.Seal {
+		} else if status, refusal = found.add(body.Tasks, nil); refusal == nil && body.Seal {
 			found.isSealed = true
 		}
 		return found, status, refusal
@@ -170,14 +182,15 @@ func (s *Server) addChildren(request *http.Request) (int, any) {
 		if parent.Attempts > 1 {
 			s.warn("the recognition of single children in a retry")
 		}
+		number := slices.IndexFunc(parent.batch.members, func(m *member) bool { return m.task == parent })
 		if body.Batch == nil {
-			status, refusal := parent.batch.add(body.Tasks)
+			status, refusal := parent.batch.add(body.Tasks, &number)
 			return parent.batch, status, refusal
 		}
 		child, status, refusal := s.addBatch(*body.Batch)
 		if refusal == nil {
 			child.parentID = parent.BatchID
-			parent.batch.members = append(parent.batch.members, &member{child: child})
+			parent.batch.members = append(parent.batch.members, &member{child: child, parent: &number})
 		}
 		return child, status, refusal
 	})

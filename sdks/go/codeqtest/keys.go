@@ -36,3 +36,11 @@ func (s *Server) lookUpKey(new *task) (first *task, bind func(), isSettled bool)
 	new.Key = ""
 	return known.tasks[sequence], func() { known.tasks[sequence] = new }, sequence < known.floor
 }
+
+// isHeldBack reports whether t waits for an earlier debounced task with its key. The caller holds the mutex.
+func (t *task) isHeldBack() bool {
+	for t.follows != nil && t.follows.State.HasEnded() {
+		t.follows = t.follows.follows
+	}
+	return t.follows != nil
+}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"slices"
@@ -133,8 +134,23 @@ func (s *RealServer) Start(t testing.TB, options ...codeq.WorkerOption) *codeq.W
 }
 
 // Advance moves the clock of the server forward, and returns when all that became due is applied.
+//
+// The step also ends leases. So Advance first waits until the workers in this process have finished their running and
+// ready tasks. After 10 s, it logs a warning and advances nevertheless.
 func (s *RealServer) Advance(t testing.TB, length time.Duration) {
 	t.Helper()
+	s.AdvanceWith(t, length, idleWait)
+}
+
+// AdvanceWith is [RealServer.Advance] with another limit for its wait. With 0, it neither waits nor warns.
+func (s *RealServer) AdvanceWith(t testing.TB, length, wait time.Duration) {
+	t.Helper()
+	if wait > 0 {
+		if err := s.waitIdle(wait); err != nil {
+			slog.Warn("the clock advances although workers may be busy, so a lease can end and its task can run again; "+
+				"pass a longer wait to AdvanceWith, or 0 if that is intended", "reason", err)
+		}
+	}
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if _, err := fmt.Fprintln(s.input, "advance", length.Milliseconds()); err != nil || !s.answers.Scan() {

@@ -31,7 +31,11 @@ type command struct {
 	Task        string            `json:"task"`
 	Slots       int               `json:"slots"`
 	LeaseMs     int               `json:"leaseMs"`
-	GraceMs     int               `json:"graceMs"`
+	GraceMs     *int              `json:"graceMs"`
+
+	KeyMode          codeq.KeyBinding `json:"keyMode"`
+	CountInterrupted bool             `json:"countInterrupted"`
+	DefaultStop      bool             `json:"defaultStop"`
 
 	AttemptTimeoutMs int    `json:"attemptTimeoutMs"`
 	TraceParent      string `json:"traceParent"`
@@ -97,6 +101,9 @@ type act struct {
 	Bytes    int             `json:"bytes"`
 	InResult bool            `json:"inResult"`
 	Log      []string        `json:"log"`
+	Queue    string          `json:"queue"`
+	Queues   []string        `json:"queues"`
+	Payload  json.RawMessage `json:"payload"`
 }
 
 type members = map[string]any
@@ -177,7 +184,7 @@ func run(command *command) (members, error) {
 		ctx = codeq.WithTrace(ctx, codeq.Trace{Parent: command.TraceParent})
 		task, err := client.Create(ctx, command.Queue, command.payload(), codeq.Priority(command.Priority),
 			codeq.Delay(milliseconds(command.DelayMs)), codeq.MaxAttempts(command.MaxAttempts), codeq.Key(command.Key),
-			codeq.AttemptTimeout(milliseconds(command.AttemptTimeoutMs)))
+			codeq.KeyMode(command.KeyMode), codeq.AttemptTimeout(milliseconds(command.AttemptTimeoutMs)))
 		if err != nil {
 			return nil, err
 		}
@@ -204,7 +211,13 @@ func run(command *command) (members, error) {
 		_, err := client.SetSchedule(ctx, command.schedule())
 		return members{"ok": true}, err
 	case "work":
-		options := []codeq.WorkerOption{codeq.Slots(command.Slots), codeq.Lease(milliseconds(command.LeaseMs)), codeq.Grace(time.Hour)}
+		options := []codeq.WorkerOption{codeq.Slots(command.Slots), codeq.Lease(milliseconds(command.LeaseMs))}
+		if !command.DefaultStop {
+			options = append(options, codeq.Grace(time.Hour))
+		}
+		if command.CountInterrupted {
+			options = append(options, codeq.CountInterrupted())
+		}
 		for _, queue := range command.Queues {
 			options = append(options, command.handler(queue))
 		}
@@ -227,10 +240,13 @@ func run(command *command) (members, error) {
 		}(worker, isStopped)
 		return members{"ok": true}, nil
 	case "stop":
-		grace, cancel := context.WithTimeout(ctx, milliseconds(command.GraceMs))
-		defer cancel()
+		if command.GraceMs != nil {
+			grace, cancel := context.WithTimeout(ctx, milliseconds(*command.GraceMs))
+			defer cancel()
+			ctx = grace
+		}
 		isStopped.Store(true)
-		worker.Shutdown(grace)
+		worker.Shutdown(ctx)
 		return members{"ok": true}, nil
 	}
 	return nil, errors.New("unknown command " + command.Command)
@@ -292,14 +308,63 @@ func handle(ctx context.Context, act act) (any, error) {
 	case "describe", "":
 		return describeTask(task), nil
 	case "sleep":
-		select {
-		case <-time.After(milliseconds(act.Ms)):
-		case <-ctx.Done():
-			write(members{"event": "interrupted", "task": task.ID, "reason": reasons[context.Cause(ctx)]})
-			return nil, context.Cause(ctx)
+		return act.Value, sleep(ctx, milliseconds(act.Ms))
+	case "progress":
+		for {
+			_ = codeq.ReportProgress(ctx, 50, "") // The protocol ignores these errors.
+			if err := sleep(ctx, 100*time.Millisecond); err != nil {
+				return nil, err
+			}
 		}
+	case "create":
+		created, err := client.Create(ctx, act.Queue, act.Payload)
+		if err != nil {
+			return nil, err
+		}
+		return members{"task": created.ID}, nil
+	case "inputs":
+		inputs := members{}
+		for _, input := range task.DependsOn {
+			inputs[input.Name] = reading(input.DecodeResult)
+		}
+		return inputs, nil
+	case "collect":
+		return collect(ctx, act.Queues)
 	}
 	return act.Value, nil
+}
+
+// sleep waits for length, or reports an interruption and returns its cause.
+func sleep(ctx context.Context, length time.Duration) error {
+	select {
+	case <-time.After(length):
+		return nil
+	case <-ctx.Done():
+		write(members{"event": "interrupted", "task": codeq.CurrentTask(ctx).ID, "reason": reasons[context.Cause(ctx)]})
+		return context.Cause(ctx)
+	}
+}
+
+// reading returns the value that decode reads, or its error.
+func reading(decode func(target any) error) members {
+	var value json.RawMessage
+	if err := decode(&value); err != nil {
+		return members{"error": err.Error()}
+	}
+	return members{"value": value}
+}
+
+func collect(ctx context.Context, queues []string) (_ members, failure error) {
+	rows := []members{}
+	codeq.BatchResultsOf(ctx, queues...)(func(result codeq.BatchResult, err error) bool {
+		if failure = err; err == nil {
+			row := reading(result.DecodeResult)
+			row["queue"], row["parent"], row["state"] = result.Queue, result.Parent, result.State
+			rows = append(rows, row)
+		}
+		return true
+	})
+	return members{"rows": rows}, failure
 }
 
 func logLines(ctx context.Context, act act) {

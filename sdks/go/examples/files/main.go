@@ -30,7 +30,7 @@ func visit(ctx context.Context, folder string) (int, error) {
 }
 
 func sum(ctx context.Context, _ any) (total int, err error) {
-	for result, err := range codeq.BatchResults(ctx) {
+	for result, err := range codeq.BatchResultsOf(ctx, "folder") {
 		var files int
 		if err == nil {
 			err = result.DecodeResult(&files)
