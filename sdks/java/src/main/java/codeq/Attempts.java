@@ -27,9 +27,10 @@ final class Attempts {
     private final AtomicInteger releases = new AtomicInteger();
     private final AtomicLongArray counts = new AtomicLongArray(Outcome.values().length);
 
-    /** The code of the program that a worker calls. */
+    /** The code of the program that a worker calls, and whether an attempt fails if the stop interrupts it. */
     record Handlers(
-            Map<String, Function<Job, Callable<Object>>> byQueue, List<JobMiddleware> middleware, List<Consumer<JobAttempt>> hooks) {}
+            Map<String, Function<Job, Callable<Object>>> byQueue, List<JobMiddleware> middleware, List<Consumer<JobAttempt>> hooks,
+            boolean countsInterrupted) {}
 
     Attempts(Client client, Handlers handlers, Executor executor, Slots slots, Leases leases, Reports reports, LogSender logSender) {
         this.client = client;
@@ -69,6 +70,18 @@ final class Attempts {
         return !jobs.isEmpty();
     }
 
+    /** Ends the attempts of all handlers that ignore the stop of the worker. Returns whether there were any. */
+    boolean abandonAll() {
+        return abandon(job -> true, job -> {
+            if (handlers.countsInterrupted() && job.hasBegun()) {
+                return Verdict.unfinished(job, Verdict.WORKER_STOPS + "; the handler has not returned");
+            }
+            var text = "the handler of " + job.task().attemptName() + " did not stop in time; the task is released";
+            Worker.LOG.log(Level.ERROR, text, job.where("the handler is still here"));
+            return Verdict.RELEASE;
+        });
+    }
+
     /** Ends the attempt of an overdue handler. */
     private void giveUp(Leases.Lease held) {
         boolean isLost = held.job.cancelReason() == Job.CancelReason.LEASE_LOST && !held.job.isTimedOut();
@@ -106,7 +119,7 @@ final class Attempts {
             }
             return Verdict.returned(job, value);
         } catch (Throwable failure) {
-            return Verdict.thrown(job, failure);
+            return Verdict.thrown(job, failure, handlers.countsInterrupted());
         }
     }
 

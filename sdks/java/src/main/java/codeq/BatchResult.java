@@ -22,6 +22,16 @@ public final class BatchResult {
         return data.name();
     }
 
+    /** Returns its queue, or null for a child batch and with a server before 0.6. */
+    public String queue() {
+        return data.command();
+    }
+
+    /** Returns the number of the task that has added it, or null. */
+    public Integer parent() {
+        return data.parent();
+    }
+
     /** Returns the state in which it has ended. */
     public TaskState state() {
         return TaskState.of(data.state());
@@ -61,7 +71,7 @@ public final class BatchResult {
      * Parses the result as {@link Task#result(Class)} does. Without {@link Batches.Include#CHILDREN}, it returns null
      * for a child batch.
      *
-     * @throws CodeqException if the task has not completed or the result is missing
+     * @throws CodeqException if the result is missing, or with the task's error if the task has not completed
      */
     public <T> T result(Class<T> type) {
         return parse(type);
@@ -77,7 +87,8 @@ public final class BatchResult {
             var why = isSkipped() ? "it was skipped" : "it is a child batch without a final task";
             throw CodeqException.invalid("task number " + number() + " of the batch has no result: " + why);
         } else if (state() != TaskState.COMPLETED) {
-            throw CodeqException.invalid("task number " + number() + " of the batch has no result: it is " + data.state());
+            var why = "it is " + data.state() + (error() == null ? "" : ": " + error());
+            throw CodeqException.invalid("task number " + number() + " of the batch has no result: " + why);
         } else if (isResultOmitted()) {
             throw CodeqException.invalid("the server no longer keeps the result of task number " + number() + " of the batch");
         }

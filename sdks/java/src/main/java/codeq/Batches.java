@@ -185,10 +185,31 @@ public final class Batches {
 
     /** Lists {@link #results} with further ones. */
     public ListPage<BatchResult> resultsWith(String id, Include... more) {
+        return readResults(id, null, more);
+    }
+
+    /**
+     * Lists {@link #resultsWith} with only the tasks of {@code queues}, and without child batches.
+     *
+     * @throws CodeqException if {@code queues} is empty, or with the code {@code invalid_filter} if the server is older than 0.6
+     */
+    public ListPage<BatchResult> resultsOf(String id, List<String> queues, Include... more) {
+        if (queues == null || queues.isEmpty() || queues.stream().anyMatch(queue -> queue == null || queue.isEmpty())) {
+            throw CodeqException.invalid("invalid queues " + queues + ": name the queues whose results you want");
+        }
+        return readResults(id, List.copyOf(queues), more);
+    }
+
+    /** {@code queues} is null for all results. */
+    private ListPage<BatchResult> readResults(String id, List<String> queues, Include... more) {
         var include = Stream.of(more).map(each -> each.name().toLowerCase(Locale.ROOT)).collect(Collectors.joining(","));
-        var query = Wire.object("limit", PAGE_ITEMS, "include", include.isEmpty() ? null : include);
-        return ListPage.read(codeq, PATH + Call.segment(id) + "/results", query, Page.class,
-                page -> page.results().stream().map(data -> new BatchResult(codeq, data)).toList());
+        var query = Wire.object("limit", PAGE_ITEMS, "include", include.isEmpty() ? null : include, "command", queues);
+        return ListPage.read(codeq, PATH + Call.segment(id) + "/results", query, Page.class, page -> {
+            if (queues != null && page.results().stream().anyMatch(data -> data.command() == null)) {
+                throw new CodeqException("invalid_filter", "the server cannot select results by queue; this needs codeq 0.6", true, null);
+            }
+            return page.results().stream().map(data -> new BatchResult(codeq, data)).toList();
+        });
     }
 
     /** Sends a request that has no further effect if the client repeats it. */

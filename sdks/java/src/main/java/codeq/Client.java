@@ -26,6 +26,8 @@ final class Client {
 
     final Transport transport;
     final List<String> endpoints;
+    /** The queues for which the client has warned of an idempotency mode without a key. */
+    final Set<Object> keylessQueues = ConcurrentHashMap.newKeySet();
     private final Credentials credentials;
     final long retryFor;
     final Sessions sessions;

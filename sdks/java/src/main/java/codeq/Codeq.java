@@ -443,12 +443,13 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         return sendForTask(call);
     }
 
-    /** Reports the progress of a claimed task. Its lease keeps its length. */
-    void progress(Task task, int percent, String text) {
+    /** Reports the progress of a claimed task, and returns whether a client has cancelled it. Its lease keeps its length. */
+    boolean progress(Task task, int percent, String text) {
         var body = Wire.object(
                 "leaseToken", task.data.leaseToken(), "extendSeconds", task.data.leaseMs() / 1000.0, "progress", percent,
                 "progressText", text);
-        client.send(Call.post(Call.task(task.id(), "/heartbeat"), body), Wire.Item.class, deadline());
+        var answer = client.send(Call.post(Call.task(task.id(), "/heartbeat"), body), Wire.Item.class, deadline()).value();
+        return answer != null && answer.cancelRequested();
     }
 
     /** Waits until a task has ended. {@code timeout} may be null. */

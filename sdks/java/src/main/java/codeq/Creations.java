@@ -1,5 +1,6 @@
 package codeq;
 
+import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -116,11 +117,19 @@ final class Creations {
         if (item.wire.containsKey("idempotencyKey")) {
             return;
         } else if (item.wire.containsKey("idempotencyMode")) {
+            warnOfMissingKey(item.wire.get("command"), item.wire.get("idempotencyMode"));
             item.wire.put("idempotencyKey", RandomBits.key());
             return;
         }
         item.key = client.sessions.begin();
         item.wire.put("idempotencyKey", item.key.text());
+    }
+
+    private void warnOfMissingKey(Object queue, Object mode) {
+        if (!mode.equals(NewTask.KeyMode.WINDOW.text) && client.keylessQueues.add(queue)) {
+            Worker.LOG.log(Level.WARNING, "the key mode " + mode + " has no effect without a key, so each call creates a task in queue "
+                    + queue + "; set a key too");
+        }
     }
 
     /** Leaves a session that a copy of this process uses too. Returns whether the task has a new key to send. */

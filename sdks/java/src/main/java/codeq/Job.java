@@ -23,7 +23,10 @@ public final class Job {
         LEASE_LOST,
         /** A client cancelled the task. If the handler throws an exception, the task ends as cancelled. */
         TASK_CANCELLED,
-        /** The worker is stopping. If the handler throws an exception, the task returns to its queue and the attempt does not count. */
+        /**
+         * The worker is stopping. If the handler throws an exception, the task returns to its queue and the attempt does
+         * not count, except with {@link Worker.Builder#countInterrupted}.
+         */
         WORKER_STOPPING
     }
 
@@ -58,6 +61,7 @@ public final class Job {
     private Runnable onCancel;
     /** The thread that runs the handler, or null. */
     private Thread thread;
+    private volatile boolean hasBegun;
 
     Job(Task task, Slots slots, LogSender logSender) {
         this.task = task;
@@ -81,13 +85,23 @@ public final class Job {
     }
 
     /**
-     * Records the progress of the task, which clients see. The handler can ignore an exception.
+     * Records the progress of the task, which clients see. The handler can ignore an exception. If the task was
+     * cancelled or its lease is lost, the call interrupts the handler, and {@link #isCancelled} returns true.
      *
      * @param percent 0 to 100
      * @param text a remark for people
      */
     public void progress(int percent, String text) {
-        task.codeq.progress(task, percent, text);
+        try {
+            if (task.codeq.progress(task, percent, text)) {
+                cancel(CancelReason.TASK_CANCELLED);
+            }
+        } catch (CodeqException refusal) {
+            if (refusal.isLeaseLost()) {
+                cancel(CancelReason.LEASE_LOST);
+            }
+            throw refusal;
+        }
     }
 
     /**
@@ -166,10 +180,19 @@ public final class Job {
 
     /** Returns {@link Batches#resultsWith} of the batch of this task. */
     public Stream<BatchResult> batchResultsWith(Batches.Include... more) {
+        return task.codeq.batches().resultsWith(batchId(), more).all();
+    }
+
+    /** Returns {@link Batches#resultsOf} of the batch of this task. */
+    public Stream<BatchResult> batchResultsOf(List<String> queues, Batches.Include... more) {
+        return task.codeq.batches().resultsOf(batchId(), queues, more).all();
+    }
+
+    private String batchId() {
         if (task.batchId() == null) {
             throw new CodeqException(CodeqException.NOT_IN_BATCH, "task " + id() + " belongs to no batch", true, null);
         }
-        return task.codeq.batches().resultsWith(task.batchId(), more).all();
+        return task.batchId();
     }
 
     /** Returns the value that this attempt or an earlier one has saved under a name, unless that is null. */
@@ -294,10 +317,16 @@ public final class Job {
     /** Records that this thread runs the handler. */
     synchronized void begin() {
         thread = Thread.currentThread();
+        hasBegun = true;
         OF_THREAD.set(List.of(this));
         if (reason != null) {
             thread.interrupt();
         }
+    }
+
+    /** Returns whether the handler was called. An executor of the program can delay that. */
+    boolean hasBegun() {
+        return hasBegun;
     }
 
     /** Records that the handler has returned, and clears an interruption that was meant for it. */

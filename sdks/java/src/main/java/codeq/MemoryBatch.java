@@ -35,6 +35,8 @@ final class MemoryBatch {
         /** Has no id before it starts. Null for a child batch. */
         MemoryTask task;
         MemoryBatch child;
+        /** The number of the member that has added this one, or null. */
+        Integer parent;
 
         State state() {
             if (child != null) {
@@ -50,7 +52,7 @@ final class MemoryBatch {
         Map<String, Object> outcome() {
             return child != null
                     ? Wire.object("state", state(), "childBatchId", child.id)
-                    : Wire.object("name", links.name(), "state", state(), "taskId", task.id, "result", task.result);
+                    : Wire.object("name", links.name(), "state", state(), "taskId", task.id, "result", task.result, "error", task.error);
         }
     }
 
@@ -68,15 +70,17 @@ final class MemoryBatch {
         isSealed = !options.open();
     }
 
-    /** Adds all tasks and returns null, or adds none and returns the refusal. */
-    MemoryReply add(List<Json.Raw> tasks) {
+    /** Adds all tasks and returns null, or adds none and returns the refusal. {@code parent} adds them, or is null. */
+    MemoryReply add(List<Json.Raw> tasks, MemoryTask parent) {
+        var parentNumber = numberOf(parent);
         var added = new ArrayList<Member>();
         var names = new HashMap<>(named);
         for (var text : Wire.list(tasks)) {
             var member = new Member();
             member.links = StandardJson.INSTANCE.read(text.text(), Links.class);
             member.task = new MemoryTask(StandardJson.INSTANCE.read(text.text(), MemoryTask.Body.class), Map.of());
-            var refusal = member.task.body.refusal();
+            member.parent = parentNumber;
+            var refusal = MemoryRules.ofBatchTask(member.task.body, "tasks[" + added.size() + "].");
             if (refusal != null || (refusal = link(member, names)) != null) {
                 return refusal;
             }
@@ -104,8 +108,14 @@ final class MemoryBatch {
         return isTaken ? MemoryReply.refuse(400, "invalid_dependency", "two tasks have the name " + links.name()) : null;
     }
 
-    void adopt(MemoryBatch child) {
+    /** Returns the number of a task in this batch, or null for null. */
+    private Integer numberOf(MemoryTask task) {
+        return task == null ? null : members.stream().map(member -> member.task).toList().indexOf(task);
+    }
+
+    void adopt(MemoryBatch child, MemoryTask parent) {
         var member = new Member();
+        member.parent = numberOf(parent);
         member.child = child;
         members.add(member);
         child.parentId = id;
@@ -186,13 +196,15 @@ final class MemoryBatch {
                 "sealed", isSealed, "counts", counts, "called", called);
     }
 
-    List<Map<String, Object>> results() {
+    /** Returns the results of the tasks of {@code queues}, or all results if it is empty. */
+    List<Map<String, Object>> results(List<String> queues) {
         var results = new ArrayList<Map<String, Object>>();
         for (int number = 0; number < members.size(); number++) {
             var member = members.get(number);
-            if (!member.isFinal && member.state().hasEnded()) {
+            var queue = member.task == null ? null : member.task.body.command();
+            if (!member.isFinal && member.state().hasEnded() && (queues.isEmpty() || queue != null && queues.contains(queue))) {
                 var result = member.outcome();
-                result.put("number", number);
+                result.putAll(Wire.object("number", number, "command", queue, "parent", member.parent));
                 results.add(result);
             }
         }

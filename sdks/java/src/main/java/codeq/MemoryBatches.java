@@ -1,5 +1,7 @@
 package codeq;
 
+import java.net.URLDecoder;
+import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
@@ -11,6 +13,7 @@ import java.util.regex.Pattern;
 /** Answers the requests for the batches of a {@link MemoryServer}. */
 final class MemoryBatches {
     private static final Pattern PATH = Pattern.compile(Pattern.quote(Batches.PATH) + "(?:/([^/?]+))?(/\\w+)?(\\?.*)?");
+    private static final Pattern QUEUE = Pattern.compile("[?&]command=([^&]*)");
 
     /** In the order of their creation. */
     private final List<MemoryBatch> batches = new ArrayList<>();
@@ -56,10 +59,14 @@ final class MemoryBatches {
         }
         return switch (request.method() + (path.group(2) == null ? "" : path.group(2))) {
             case "GET" -> new MemoryReply(200, batch.answer());
-            case "GET/results" -> new MemoryReply(200, Map.of("results", batch.results()));
+            case "GET/results" -> new MemoryReply(200, Map.of("results", batch.results(queuesIn(request.path()))));
             case "POST/tasks" -> once(key, () -> add(key, batch, StandardJson.INSTANCE.read(request.body(), TasksBody.class)));
             default -> MemoryReply.noRoute(request.path());
         };
+    }
+
+    private static List<String> queuesIn(String path) {
+        return QUEUE.matcher(path).results().map(found -> URLDecoder.decode(found.group(1), StandardCharsets.UTF_8)).toList();
     }
 
     MemoryReply addChildren(MemoryTask parent, ChildrenBody body) {
@@ -73,7 +80,7 @@ final class MemoryBatches {
         if (parent.attempts > 1 && !applied.containsKey(key)) {
             options.ignore("the recognition of single children in a retry");
         }
-        return once(key, () -> body.batch() == null ? add(key, batch, body.tasks()) : create(key, body.batch().text(), batch));
+        return once(key, () -> body.batch() == null ? add(key, batch, body.tasks(), parent) : create(key, body.batch().text(), parent));
     }
 
     /** Runs {@code change} unless an earlier request with the key has succeeded. It returns a refusal or null. */
@@ -83,13 +90,18 @@ final class MemoryBatches {
         return refusal != null ? refusal : new MemoryReply(200, applied.get(key).answer());
     }
 
-    private MemoryReply create(String key, String body, MemoryBatch parent) {
-        var batch = new MemoryBatch("batch-" + (batches.size() + 1), StandardJson.INSTANCE.read(body, MemoryBatch.Options.class));
-        var refusal = add(key, batch, StandardJson.INSTANCE.read(body, TasksBody.class).tasks());
+    private MemoryReply create(String key, String body, MemoryTask parent) {
+        var chosen = StandardJson.INSTANCE.read(body, MemoryBatch.Options.class);
+        var refusal = MemoryRules.ofBatch(chosen);
+        if (refusal != null) {
+            return refusal;
+        }
+        var batch = new MemoryBatch("batch-" + (batches.size() + 1), chosen);
+        refusal = add(key, batch, StandardJson.INSTANCE.read(body, TasksBody.class).tasks(), null);
         if (refusal == null) {
             batches.add(batch);
             if (parent != null) {
-                parent.adopt(batch);
+                find(parent.batchId).adopt(batch, parent);
             }
         }
         return refusal;
@@ -99,13 +111,13 @@ final class MemoryBatches {
         if (batch.isSealed && body.tasks() != null) {
             return MemoryReply.refuse(409, "batch_sealed", "the batch is sealed");
         }
-        var refusal = add(key, batch, body.tasks());
+        var refusal = add(key, batch, body.tasks(), null);
         batch.isSealed |= refusal == null && body.seal();
         return refusal;
     }
 
-    private MemoryReply add(String key, MemoryBatch batch, List<Json.Raw> tasks) {
-        var refusal = batch.add(tasks);
+    private MemoryReply add(String key, MemoryBatch batch, List<Json.Raw> tasks, MemoryTask parent) {
+        var refusal = batch.add(tasks, parent);
         if (refusal == null) {
             applied.put(key, batch);
         }

@@ -157,7 +157,7 @@ final class MemoryServer implements Transport {
     }
 
     private MemoryReply create(MemoryTask.Body body, Request request) {
-        var refusal = body.refusal();
+        var refusal = MemoryRules.ofTask(body);
         if (refusal != null) {
             return refusal;
         }
@@ -166,11 +166,12 @@ final class MemoryServer implements Transport {
             return refuse(409, "sequence_settled", "the producer has settled this sequence number");
         }
         var first = key.name() == null ? null : bound.get(key.name());
-        boolean isBoundByEnd = "untilEnded".equals(body.idempotencyMode()) || "replace".equals(body.idempotencyMode());
-        if (first != null && first.state == TaskState.READY && "replace".equals(body.idempotencyMode())) {
+        boolean replaces = "replace".equals(body.idempotencyMode()) || body.isDebounced();
+        boolean isBoundByEnd = replaces || "untilEnded".equals(body.idempotencyMode());
+        if (first != null && first.state == TaskState.READY && replaces) {
             cancel(first, "REPLACED");
         }
-        if (first != null && !(isBoundByEnd && first.state.hasEnded())) {
+        if (first != null && !body.isDebounced() && !(isBoundByEnd && first.state.hasEnded())) {
             boolean isSamePayload = first.body.payload().equals(body.payload());
             if (!isBoundByEnd && isSamePayload && !first.body.equals(body)) {
                 options.ignore("the options of a task with a repeated idempotencyKey");
@@ -181,6 +182,7 @@ final class MemoryServer implements Transport {
         }
         var task = new MemoryTask(body, request.headers());
         task.key = key.shown();
+        task.follows = first != null && first.body.isDebounced() && body.isDebounced() ? first : null;
         bound.put(key.name(), task);
         store(task);
         return new MemoryReply(202, task.answer());
@@ -221,7 +223,8 @@ final class MemoryServer implements Transport {
     private MemoryReply claim(ClaimBody body) throws InterruptedException {
         worked.addAll(body.commands());
         var claimed = until(body.waitSeconds(), () -> {
-            var found = ready.stream().filter(task -> body.commands().contains(task.body.command())).limit(body.count()).toList();
+            var found = ready.stream().filter(task -> body.commands().contains(task.body.command()) && !task.isHeldBack())
+                    .limit(body.count()).toList();
             for (var task : found) {
                 ready.remove(task);
                 task.state = TaskState.LEASED;
@@ -251,7 +254,10 @@ final class MemoryServer implements Transport {
     }
 
     private MemoryReply progress(MemoryTask task, ProgressBody body) {
-        if (isHeld(task, body.leaseToken())) {
+        var refusal = MemoryRules.ofProgress(body.progress());
+        if (refusal != null) {
+            return refusal;
+        } else if (isHeld(task, body.leaseToken())) {
             task.progress = body.progress();
             task.progressText = body.progressText();
         }

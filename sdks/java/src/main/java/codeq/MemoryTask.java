@@ -6,28 +6,22 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.regex.Pattern;
 
 /** A task of a {@link MemoryServer}. */
 final class MemoryTask {
-    private static final int PAYLOAD_BYTES = 1 << 20;
     private static final int MAX_ATTEMPTS = 5;
-    private static final Pattern QUEUE = Pattern.compile("[A-Za-z0-9._:-]{1,128}");
 
-    /** A new task in the format of the API. */
+    /** A new task in the format of the API. {@link MemoryOptions} lists the members that have an effect. */
     record Body(
             String command, Json.Raw payload, int priority, int maxAttempts, String idempotencyKey, String idempotencyMode,
-            Map<String, String> labels, Double attemptTimeoutSeconds) {
-        /** Returns the refusal of an invalid task, or null. */
-        MemoryReply refusal() {
-            if (!QUEUE.matcher(command).matches()) {
-                return MemoryReply.refuse(400, "invalid_command", "invalid queue name \"" + command + "\"");
-            } else if (payload.text().length() > PAYLOAD_BYTES) {
-                return MemoryReply.refuse(413, "payload_too_large", "the payload has more than " + PAYLOAD_BYTES + " bytes");
-            }
-            return null;
+            Map<String, String> labels, Double attemptTimeoutSeconds, String orderingKey, String fairnessKey, String webhook,
+            double delaySeconds, Instant runAt, Double expiresInSeconds, Instant expiresAt, Backoff retry) {
+        boolean isDebounced() {
+            return "debounce".equals(idempotencyMode);
         }
     }
+
+    record Backoff(String policy, double baseSeconds, double maxSeconds) {}
 
     final Body body;
     private final Map<String, String> headers;
@@ -47,6 +41,8 @@ final class MemoryTask {
     Json.Raw result;
     String batchId;
     boolean isCallback;
+    /** The previous debounced task with the same key, or null. */
+    MemoryTask follows;
     List<Map<String, Object>> dependsOn;
     /** One for each claim. */
     final List<MemoryLog> logs = new ArrayList<>();
@@ -76,6 +72,14 @@ final class MemoryTask {
 
     Map<String, Object> withResult() {
         return Map.of("task", answer(), "result", Wire.object("status", state, "result", result, "error", error));
+    }
+
+    /** Returns whether the task waits for an earlier debounced task with its key. */
+    boolean isHeldBack() {
+        while (follows != null && follows.state.hasEnded()) {
+            follows = follows.follows;
+        }
+        return follows != null;
     }
 
     int maxAttempts() {

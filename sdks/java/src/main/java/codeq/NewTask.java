@@ -13,13 +13,13 @@ import java.util.TreeMap;
  * }</pre>
  */
 public final class NewTask {
-    /** How long an idempotency key is bound to a task. */
+    /** How long an idempotency key is bound to a task. See also {@link NewTask#debounced}. */
     public enum KeyMode {
         /** For a time after the creation, normally a day. */
         WINDOW("window"),
         /** Until the task has ended. */
         UNTIL_ENDED("untilEnded"),
-        /** Until the task has ended, but a new task replaces one that still waits. */
+        /** Until the task has ended, but a new task replaces one that still waits. While the task runs, a new one is discarded. */
         REPLACE("replace");
 
         final String text;
@@ -36,7 +36,8 @@ public final class NewTask {
     private Instant runAt;
     private int maxAttempts;
     private String key;
-    private KeyMode keyMode;
+    /** The name of the mode in the API. A new constant of {@link KeyMode} would break the switches of programs. */
+    private String keyMode;
     private String orderingKey;
     private String fairnessKey;
     private Map<String, Object> backoff;
@@ -89,9 +90,21 @@ public final class NewTask {
         return this;
     }
 
-    /** Sets how long the idempotency key is bound. Default: {@link KeyMode#WINDOW}. */
+    /**
+     * Sets how long the idempotency key is bound. Default: {@link KeyMode#WINDOW}. Without a {@link #key}, another mode
+     * has no effect, and the client logs a warning.
+     */
     public NewTask keyMode(KeyMode mode) {
-        keyMode = mode;
+        keyMode = mode == null ? null : mode.text;
+        return this;
+    }
+
+    /**
+     * Debounces the tasks of the {@link #key}, in place of a {@link #keyMode}. The task replaces one with the key that
+     * waits, and starts after one that runs. The key is also its ordering key. Needs a server of version 0.6.
+     */
+    public NewTask debounced() {
+        keyMode = "debounce";
         return this;
     }
 
@@ -185,7 +198,7 @@ public final class NewTask {
                 "runAt", runAt,
                 "maxAttempts", maxAttempts == 0 ? null : maxAttempts,
                 "idempotencyKey", key == null || key.isEmpty() ? null : key,
-                "idempotencyMode", keyMode == null ? null : keyMode.text,
+                "idempotencyMode", keyMode,
                 "orderingKey", orderingKey,
                 "fairnessKey", fairnessKey,
                 "retry", backoff,

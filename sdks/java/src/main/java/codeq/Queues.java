@@ -7,7 +7,7 @@ import java.util.Map;
 
 /** The statistics, pauses, policies and workers of queues; see {@link Codeq#queues}. */
 public final class Queues {
-    private static final String PATH = "/v1/codeq/queues";
+    static final String PATH = "/v1/codeq/queues";
     private static final String POLICIES = "/v1/codeq/admin/topics";
 
     private final Codeq codeq;

@@ -1,5 +1,6 @@
 package codeq;
 
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.ZoneId;
@@ -127,10 +128,15 @@ public final class Schedules {
 
     /**
      * Sets all schedules of an owner, and deletes its other ones. A list that a newer one has replaced changes nothing
-     * until no process has repeated the newer one for 2 minutes.
+     * until no process has repeated the newer one for 2 minutes. The client then logs a warning.
      */
     public Declaration declare(String owner, List<Definition> schedules) {
-        return codeq.send(declaration(owner, schedules), Declaration.class);
+        var answer = codeq.send(declaration(owner, schedules), Declaration.class);
+        if (answer != null && !answer.inEffect()) {
+            Worker.LOG.log(Level.WARNING, "the schedules of \"" + owner + "\" are unchanged, because a newer list has superseded this one;"
+                    + " to roll back, repeat the call when the newer list has not been declared for 2 minutes, or use keepDeclared");
+        }
+        return answer;
     }
 
     /**

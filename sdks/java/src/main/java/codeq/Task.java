@@ -105,7 +105,7 @@ public final class Task {
          * Parses its result as {@link Task#result(Class)} does. If the result is too large to be included, reads it
          * from the server.
          *
-         * @throws CodeqException if the task has not completed
+         * @throws CodeqException with the task's error if the task has not completed
          */
         public <T> T result(Class<T> type) {
             return parse(type);
@@ -118,7 +118,7 @@ public final class Task {
 
         private <T> T parse(Type type) {
             if (state() != TaskState.COMPLETED) {
-                var why = isSkipped() ? "it was skipped" : "it is " + data.state();
+                var why = isSkipped() ? "it was skipped" : "it is " + data.state() + (error() == null ? "" : ": " + error());
                 throw CodeqException.invalid("the dependency \"" + name() + "\" has no result: " + why);
             }
             try {

@@ -2,6 +2,7 @@ package codeq;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.lang.System.Logger.Level;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -11,6 +12,7 @@ import java.util.concurrent.TimeUnit;
 /** A real server for tests, with a clock to advance. It needs no token, keeps no data and ends with this process. */
 public final class TestServer implements AutoCloseable {
     private static final Duration STOP_TIME = Duration.ofSeconds(30);
+    private static final Duration IDLE_WAIT = Duration.ofSeconds(10);
 
     private final Process process;
     private final String url;
@@ -61,10 +63,24 @@ public final class TestServer implements AutoCloseable {
         return client;
     }
 
-    /** Moves the server's clock forward, and waits until all that has become due is applied. */
-    public synchronized void advance(Duration time) {
+    /**
+     * Moves the server's clock forward, and waits until all that has become due is applied.
+     *
+     * <p>The step also ends leases. So this method first waits until the workers in this process have finished their
+     * running and ready tasks. After 10 s, it logs a warning and advances nevertheless.
+     */
+    public void advance(Duration time) {
+        advance(time, IDLE_WAIT);
+    }
+
+    /** Like {@link #advance(Duration)}, with another limit for its wait. With zero, it neither waits nor warns. */
+    public synchronized void advance(Duration time, Duration wait) {
         if (time == null || time.isNegative()) {
             throw CodeqException.invalid("invalid time " + time + ": expected 0 or more");
+        } else if (wait == null || wait.isNegative()) {
+            throw CodeqException.invalid("invalid wait " + wait + ": expected 0 or more");
+        } else if (!wait.isZero() && process.isAlive()) {
+            awaitWorkers(wait);
         }
         try {
             process.outputWriter().append("advance " + time.toMillis() + "\n").flush();
@@ -75,6 +91,15 @@ public final class TestServer implements AutoCloseable {
             }
         } catch (IOException failure) {
             throw new UncheckedIOException("cannot advance the clock: the server has ended", failure);
+        }
+    }
+
+    private void awaitWorkers(Duration wait) {
+        try {
+            LocalWorkers.awaitIdle(client, url, wait);
+        } catch (CodeqException failure) {
+            Worker.LOG.log(Level.WARNING, "the clock advances although workers may be busy, so a lease can end and its task can run again;"
+                    + " pass a longer wait, or zero if that is intended: " + failure.getMessage());
         }
     }
 

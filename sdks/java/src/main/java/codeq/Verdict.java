@@ -15,6 +15,7 @@ import java.util.concurrent.TimeoutException;
 record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
     static final Verdict RELEASE = new Verdict(null, Duration.ZERO, null);
 
+    static final String WORKER_STOPS = "the worker is stopping";
     private static final String TIME_IS_OVER = "the time for the attempt is over";
     /** The largest result that a server can be configured to accept. */
     private static final int RESULT_BYTES = 3 << 20;
@@ -45,7 +46,8 @@ record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
         return new Verdict(outcome, null, null);
     }
 
-    static Verdict thrown(Job job, Throwable failure) {
+    /** {@code countsInterrupted} is the option {@link Worker.Builder#countInterrupted}. */
+    static Verdict thrown(Job job, Throwable failure, boolean countsInterrupted) {
         boolean isDecided = failure instanceof JobException choice && choice.kind != JobException.Kind.RETRY;
         var refusal = isDecided ? null : Capacity.refusalIn(failure);
         if (refusal != null) {
@@ -59,7 +61,8 @@ record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
                     ? new Verdict(null, choice.delay, null)
                     : failed(job.task(), describe(choice), choice.kind == JobException.Kind.RETRY, choice.delay, choice, Cause.of(choice));
         } else if (job.cancelReason() == Job.CancelReason.WORKER_STOPPING) {
-            return RELEASE;
+            return countsInterrupted
+                    ? failed(job.task(), WORKER_STOPS + ": " + describe(failure), true, null, failure, Cause.of(failure)) : RELEASE;
         }
         return failed(job.task(), (job.isTimedOut() ? TIME_IS_OVER + ": " : "") + describe(failure), true, null, failure, Cause.of(failure));
     }

@@ -26,7 +26,7 @@ final class Wire {
 
     record BatchResultData(
             int number, String name, String state, String taskId, String childBatchId, Json.Raw result, boolean resultOmitted,
-            boolean noResult, String error, boolean skipped) {}
+            boolean noResult, String error, boolean skipped, String command, Integer parent) {}
 
     record History(List<Task.Change> entries) {}
 

@@ -36,13 +36,14 @@ public final class Worker implements AutoCloseable {
     private static final int DEFAULT_MAX_OVERDUE = 100;
     /** The most slots for which handlers get threads of the system. Virtual threads that compute delay each other. */
     private static final int PLATFORM_THREADS = 256;
-    /** The time for handlers to return after their interruption. */
-    private static final Duration STOP_TIME = Duration.ofSeconds(5);
+    /** The time for handlers to return after their interruption. With the default grace, a stop ends before Kubernetes's 30 s. */
+    private static final Duration STOP_TIME = Duration.ofSeconds(3);
     /** The time for the last reports and releases. */
     private static final Duration LAST_REPORTS = Duration.ofSeconds(5);
 
     private final Codeq codeq;
     private final Duration grace;
+    private final LocalWorkers.Subscription subscription;
     private final ExecutorService ownExecutor;
     private final Slots slots;
     private final Claims claims;
@@ -135,6 +136,7 @@ public final class Worker implements AutoCloseable {
         private String instance;
         private Duration lease = Duration.ofSeconds(30);
         private Duration grace = Duration.ofSeconds(25);
+        private boolean countsInterrupted;
         private Executor executor;
         private String owner;
         private List<Schedules.Definition> schedules;
@@ -235,10 +237,20 @@ public final class Worker implements AutoCloseable {
         }
 
         /**
-         * Sets how long {@link Worker#close} waits for running handlers. Then it interrupts them and waits 5 s more. Default: 25 s.
+         * Sets how long {@link Worker#close} waits for running handlers. Then it interrupts them and waits 3 s more. Default: 25 s.
          */
         public Builder grace(Duration longest) {
             grace = longest;
+            return this;
+        }
+
+        /**
+         * Sets whether an attempt fails if the stop of the worker interrupts it, as after a crash. A task with one
+         * attempt then becomes a dead letter and does not run again. A handler can still throw
+         * {@link JobException#release()}. Default: the task returns to its queue, and the attempt does not count.
+         */
+        public Builder countInterrupted(boolean counts) {
+            countsInterrupted = counts;
             return this;
         }
 
@@ -313,6 +325,7 @@ public final class Worker implements AutoCloseable {
         codeq = options.codeq;
         keeper = options.schedules == null ? null : codeq.schedules().keeper(options.owner, options.schedules);
         grace = options.grace;
+        subscription = new LocalWorkers.Subscription(options.client.endpoints, List.copyOf(options.handlers.keySet()));
         ownExecutor = options.executor == null ? threads(count, "codeq-handler") : null;
         // A thread waits for each result, and the executor of the program may have no more threads than slots.
         slots = new Slots(count, ownExecutor == null ? 0 : count);
@@ -322,7 +335,8 @@ public final class Worker implements AutoCloseable {
         leases = new Leases(options.client, options.lease, new Overdue(slots, maxOverdue));
         reports = new Reports(options.client);
         logSender = new LogSender(options.client, threads(count, "codeq-log"));
-        var handlers = new Attempts.Handlers(Map.copyOf(options.handlers), List.copyOf(options.middleware), List.copyOf(options.hooks));
+        var handlers = new Attempts.Handlers(
+                Map.copyOf(options.handlers), List.copyOf(options.middleware), List.copyOf(options.hooks), options.countsInterrupted);
         var executor = ownExecutor == null ? options.executor : ownExecutor;
         attempts = new Attempts(options.client, handlers, executor, slots, leases, reports, logSender);
     }
@@ -349,6 +363,7 @@ public final class Worker implements AutoCloseable {
         leases.start();
         reports.start();
         codeq.workers().add(this);
+        LocalWorkers.RUNNING.add(subscription);
         try {
             Runtime.getRuntime().addShutdownHook(exitHook);
         } catch (IllegalStateException isExiting) {
@@ -433,7 +448,8 @@ public final class Worker implements AutoCloseable {
 
     /**
      * Stops the worker. It claims no more tasks, waits for running handlers, and reports their outcomes. After {@code grace}, it interrupts
-     * handlers that are still running, and waits 5 s more. The tasks of handlers that ignore this return to their queues.
+     * handlers that are still running, and waits 3 s more. The tasks of handlers that ignore this return to their queues, or
+     * with {@link Builder#countInterrupted} their attempts fail.
      *
      * <p>An idle worker needs up to 2 s, because it waits for the answer to its last claim.
      *
@@ -480,11 +496,7 @@ public final class Worker implements AutoCloseable {
         // An interrupted thread does not wait for handlers, but it must return their tasks.
         boolean isInterrupted = Thread.interrupted();
         claims.finish(begun);
-        boolean areSomeLeft = attempts.abandon(job -> true, job -> {
-            var text = "the handler of " + job.task().attemptName() + " did not stop in time; the task is released";
-            LOG.log(Level.ERROR, text, job.where("the handler is still here"));
-            return Verdict.RELEASE;
-        });
+        boolean areSomeLeft = attempts.abandonAll();
         slots.awaitIdle(LAST_REPORTS);
         if (isInterrupted) {
             Thread.currentThread().interrupt();
@@ -503,6 +515,7 @@ public final class Worker implements AutoCloseable {
             ownExecutor.shutdown();
         }
         codeq.workers().remove(this);
+        LocalWorkers.RUNNING.remove(subscription);
         try {
             Runtime.getRuntime().removeShutdownHook(exitHook);
         } catch (IllegalStateException isExiting) {

@@ -27,6 +27,36 @@ class TestServerTest {
     }
 
     @Test
+    void waitsForEachAttemptBeforeItAdvances() {
+        try (var server = TestServer.start()) {
+            server.client().worker().consume("a", int.class, (payload, job) -> {
+                Thread.sleep(100);
+                if (job.attempt() < 3) {
+                    throw JobException.retry(Duration.ofHours(1), "busy");
+                }
+            }).start();
+            var task = server.client().create("a", 1);
+            for (int step = 0; step < 3; step++) {
+                server.advance(Duration.ofHours(2), Duration.ofHours(1));
+            }
+            assertEquals(List.of(TaskState.COMPLETED, 3), List.of(task.refresh().state(), task.refresh().attempts()));
+        }
+    }
+
+    @Test
+    void doesNotWaitForTasksThatAreHeldBack() {
+        try (var server = TestServer.start()) {
+            server.client().worker().consume("a", int.class, payload -> {
+                throw JobException.retry(Duration.ofHours(1), "busy");
+            }).start();
+            server.client().create(NewTask.of("a", 1).orderingKey("b"));
+            var second = server.client().create(NewTask.of("a", 2).orderingKey("b"));
+            server.advance(Duration.ofSeconds(1), Duration.ofHours(1));
+            assertEquals(0, second.refresh().attempts());
+        }
+    }
+
+    @Test
     void explainsAFailedStart(@TempDir Path folder) {
         var missing = assertThrows(IllegalStateException.class, () -> TestServer.start(folder.resolve("codeq")));
         assertTrue(missing.getMessage().contains("CODEQ_PROGRAM"));

@@ -10,6 +10,7 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.LinkOption;
 import java.nio.file.Path;
+import java.util.List;
 import java.util.concurrent.LinkedBlockingQueue;
 
 /** Counts the files below a folder with a batch that grows: each folder is a task. */
@@ -27,7 +28,7 @@ public final class CountFiles {
     }
 
     static int sum(Object payload, Job job) {
-        return job.batchResults().mapToInt(folder -> folder.result(int.class)).sum();
+        return job.batchResultsOf(List.of("folder")).mapToInt(folder -> folder.result(int.class)).sum();
     }
 
     /** Runs the batch with a worker of its own, and returns the sum. */

@@ -1,6 +1,7 @@
 package codeq.conformance;
 
 import codeq.BatchException;
+import codeq.BatchResult;
 import codeq.Codeq;
 import codeq.CodeqException;
 import codeq.Job;
@@ -26,6 +27,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
+import java.util.stream.Collectors;
 
 /** The subject of the conformance scenarios. The protocol is described in {@code sdks/conformance/README.md}. */
 public final class Conformance {
@@ -38,12 +41,14 @@ public final class Conformance {
     /** One line of the runner. */
     private record Command(
             int id, String command, String queue, List<String> queues, Json.Raw payload, List<Json.Raw> payloads, int priority, int delayMs,
-            int maxAttempts, String key, int timeoutMs, String task, int slots, int leaseMs, int graceMs, int attemptTimeoutMs,
+            int maxAttempts, String key, int timeoutMs, String task, int slots, int leaseMs, Integer graceMs, int attemptTimeoutMs,
             String traceParent, String name, int intervalMs, int many, boolean fresh, String owner,
-            List<Command> schedules, int version) {}
+            List<Command> schedules, int version, String keyMode, boolean countInterrupted) {}
 
     /** The payload of a task. */
-    private record Act(String act, Json.Raw value, String error, Integer afterMs, int ms, int bytes, boolean inResult, List<String> log) {
+    private record Act(
+            String act, Json.Raw value, String error, Integer afterMs, int ms, int bytes, boolean inResult, List<String> log, String queue,
+            List<String> queues, Json.Raw payload) {
         void logTo(Job job) {
             if (log != null) {
                 log.forEach(job::log);
@@ -98,18 +103,19 @@ public final class Conformance {
         switch (command.command()) {
             case "create":
                 var trace = command.traceParent() == null ? null : new TraceContext(command.traceParent(), null);
-                return Map.of("task", limited.inTrace(trace).create(NewTask.of(command.queue(), command.payload())
+                var task = NewTask.of(command.queue(), command.payload())
                         .priority(command.priority())
                         .delay(Duration.ofMillis(command.delayMs()))
                         .maxAttempts(command.maxAttempts())
                         .attemptTimeout(command.attemptTimeoutMs() == 0 ? null : Duration.ofMillis(command.attemptTimeoutMs()))
-                        .key(command.key())).id());
+                        .key(command.key());
+                return Map.of("task", limited.inTrace(trace).create("debounce".equals(command.keyMode()) ? task.debounced() : task).id());
             case "createTyped":
                 var options = Versions.JSON.read(text, Versions.type(command.version()));
                 return Map.of("task", limited.create(command.queue(), options).id());
             case "createMany":
                 var created = createMany(limited, command);
-                return Map.of("tasks", created.stream().map(task -> task == null ? new Json.Raw("null") : task.id()).toList());
+                return Map.of("tasks", created.stream().map(each -> each == null ? new Json.Raw("null") : each.id()).toList());
             case "await":
                 // Reading the task is a call of its own, which needs time for an answer even with a short wait.
                 return await(codeq.within(timeout.plusSeconds(2)).task(command.task()), timeout);
@@ -124,7 +130,11 @@ public final class Conformance {
                 return Map.of("ok", true);
             case "stop":
                 stopped.add(worker);
-                worker.stop(Duration.ofMillis(command.graceMs()));
+                if (command.graceMs() == null) {
+                    worker.close();
+                } else {
+                    worker.stop(Duration.ofMillis(command.graceMs()));
+                }
                 return Map.of("ok", true);
             default:
                 throw new IllegalArgumentException("unknown command " + command.command());
@@ -132,7 +142,8 @@ public final class Conformance {
     }
 
     private Worker work(Command command) {
-        var options = codeq.worker().slots(command.slots()).lease(Duration.ofMillis(command.leaseMs()));
+        var options = codeq.worker().slots(command.slots()).lease(Duration.ofMillis(command.leaseMs()))
+                .countInterrupted(command.countInterrupted());
         if (command.owner() != null) {
             options.schedules(command.owner(), command.schedules().stream().map(each -> new Schedules.Definition(
                     each.name(), Schedules.Times.every(Duration.ofMillis(each.intervalMs())),
@@ -213,6 +224,36 @@ public final class Conformance {
         return known;
     }
 
+    /** Returns the value that an accessor reads, or its error. */
+    private static Map<String, Object> reading(Supplier<Json.Raw> accessor) {
+        var reading = new HashMap<String, Object>();
+        try {
+            reading.put("value", accessor.get());
+        } catch (CodeqException failure) {
+            reading.put("error", failure.getMessage());
+        }
+        return reading;
+    }
+
+    private static Map<String, Object> row(BatchResult result) {
+        var row = reading(() -> result.result(Json.Raw.class));
+        row.put("queue", result.queue());
+        row.put("parent", result.parent());
+        row.put("state", result.state());
+        return row;
+    }
+
+    private static Object reportUntilInterrupted(Job job) throws InterruptedException {
+        while (true) {
+            try {
+                job.progress(50, "");
+            } catch (CodeqException ignored) {
+                // The protocol ignores these errors.
+            }
+            Thread.sleep(100);
+        }
+    }
+
     /** Processes a task as its payload says, and reports events. */
     private Object handle(Act act, Job job) throws Exception {
         var name = act == null ? "describe" : act.act();
@@ -247,6 +288,15 @@ public final class Conformance {
                     throw new IllegalStateException(text);
                 case "describe":
                     return describe(job.task());
+                case "progress":
+                    return reportUntilInterrupted(job);
+                case "create":
+                    return Map.of("task", codeq.create(act.queue(), act.payload()).id());
+                case "inputs":
+                    return job.task().dependsOn().stream()
+                            .collect(Collectors.toMap(Task.Dependency::name, input -> reading(() -> input.result(Json.Raw.class))));
+                case "collect":
+                    return Map.of("rows", job.batchResultsOf(act.queues()).map(Conformance::row).toList());
                 case "sleep":
                     Thread.sleep(act.ms());
                     return act.value();
