@@ -18,6 +18,7 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingClass;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
 import org.springframework.boot.health.contributor.Health;
 import org.springframework.boot.health.contributor.HealthIndicator;
@@ -102,9 +103,11 @@ public final class CodeqAutoConfiguration {
     @Bean
     CodeqWorker codeqWorker(
             Codeq codeq, ObjectProvider<WorkerClient> workerClient, CodeqProperties properties,
-            Declarations declarations, ObjectProvider<CodeqCustomizer> customizers) {
+            Declarations declarations, ObjectProvider<CodeqCustomizer> customizers, Environment environment) {
         var client = workerClient.getIfAvailable(() -> new WorkerClient(codeq)).codeq();
-        return new CodeqWorker(client, properties.worker(), declarations, customizers.orderedStream().toList());
+        // A new component of CodeqProperties.Worker would break the record patterns of programs.
+        boolean countsInterrupted = Binder.get(environment).bind("codeq.worker.count-interrupted", Boolean.class).orElse(false);
+        return new CodeqWorker(client, properties.worker(), declarations, customizers.orderedStream().toList(), countsInterrupted);
     }
 
     @Bean

@@ -20,13 +20,17 @@ public final class CodeqWorker implements SmartLifecycle {
     private final CodeqProperties.Worker properties;
     private final Declarations declarations;
     private final List<CodeqCustomizer> customizers;
+    private final boolean countsInterrupted;
     private volatile Worker worker;
 
-    CodeqWorker(Codeq codeq, CodeqProperties.Worker properties, Declarations declarations, List<CodeqCustomizer> customizers) {
+    CodeqWorker(
+            Codeq codeq, CodeqProperties.Worker properties, Declarations declarations, List<CodeqCustomizer> customizers,
+            boolean countsInterrupted) {
         this.codeq = codeq;
         this.properties = properties;
         this.declarations = declarations;
         this.customizers = customizers;
+        this.countsInterrupted = countsInterrupted;
     }
 
     /** Returns the worker of the latest start, if there was one. */
@@ -46,7 +50,7 @@ public final class CodeqWorker implements SmartLifecycle {
         if (isRunning() || queues.isEmpty()) {
             return;
         }
-        var builder = codeq.worker();
+        var builder = codeq.worker().countInterrupted(countsInterrupted);
         queues.forEach(queue -> declarations.handlers().get(queue).addTo(builder));
         Optional.ofNullable(properties.slots()).ifPresent(builder::slots);
         Optional.ofNullable(properties.lease()).ifPresent(builder::lease);
