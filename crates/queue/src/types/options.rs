@@ -153,8 +153,8 @@ pub enum IdempotencyMode {
     UntilEnded,
     /// If a task with the key waits, the new one replaces it. If a worker holds it, it is returned.
     Replace,
-    /// If a task with the key waits, the new one replaces it. If a worker holds it, the new one takes over the key. Their
-    /// common ordering key keeps them from running at the same time.
+    /// If a task with the key waits, the new one replaces it. If a worker holds it, the new one takes over the key.
+    /// Their common ordering key keeps them from running at the same time.
     Debounce,
 }
 

@@ -167,7 +167,9 @@ async fn unknown_fields_of_a_report_are_named() {
 async fn no_change_is_discarded_in_silence() {
     let server = Running::open().await;
     let client = server.client();
-    let change = |key: &str, mode: &str, version: u32| json!({"command": "mail", "payload": version, "idempotencyKey": key, "idempotencyMode": mode});
+    fn change(key: &str, mode: &str, version: u32) -> Value {
+        json!({"command": "mail", "payload": version, "idempotencyKey": key, "idempotencyMode": mode})
+    }
     let create = async |task: Value| client.post("/tasks", task).await.expect(202);
     create(change("r", "replace", 1)).await;
     claim(&client).await;

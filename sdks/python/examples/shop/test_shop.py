@@ -57,9 +57,8 @@ class Shop:
         self.cluster = run.cluster("--config", str(credentials / "codeq.yaml"), "--auth-strict")
         self.admin = Codeq(self.cluster.urls, token_file=credentials / "admin.token")
         self._environment = os.environ | {"CODEQ_ENDPOINTS": self.cluster.urls, "SMTP_SERVER": f"{LOOPBACK}:{smtp}"}
-        self._environment["PATH"] = f"{Path(PROGRAM).parent}{os.pathsep}{os.environ['PATH']}"
         self._environment["CODEQ_TOKEN_FILE"] = str(credentials / "admin.token")
-        assert self.start("sh", "shop/policies.sh").wait(LONGEST) == 0
+        assert self.start(sys.executable, "-m", "shop.policies").wait(LONGEST) == 0
         with transaction() as db:
             db.execute((SHOP / "schema.sql").read_bytes() + subprocess.check_output([PROGRAM, "relay", "--print-schema"]))
         self.mailbox = Mailbox()
