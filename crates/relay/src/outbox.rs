@@ -82,9 +82,13 @@ impl Outbox {
         column(&self.one(&lock).await?, 0)
     }
 
-    /// Confirms that the transaction, and thus its lock, still exists, and restarts its idle timeout.
-    pub(crate) async fn confirm_lock(&self) -> Result<(), Error> {
-        self.connection.run("SELECT").await
+    /// Locks the held ones of `rows`, and returns those that no other transaction is changing. It also confirms that
+    /// the transaction, and thus the table's lock, still exists, and restarts its idle timeout.
+    pub(crate) async fn lock_held(&self, rows: &[Row]) -> Result<Vec<i64>, Error> {
+        let ids: Vec<i64> = rows.iter().filter(|row| row.is_held).map(|row| row.id).collect();
+        let sql = format!("SELECT id FROM {} WHERE id = ANY ($1) FOR UPDATE SKIP LOCKED", self.table);
+        let locked = self.connection.query(&sql, &[(&ids, Type::INT8_ARRAY)]).await?;
+        locked.iter().map(|row| column(row, 0)).collect()
     }
 
     pub(crate) async fn commit(&self) -> Result<(), Error> {

@@ -92,7 +92,13 @@ impl Round<'_> {
                 break;
             }
             // Without its lock, this relay could replace a newer task of another relay by an older one.
-            self.outbox.confirm_lock().await?;
+            let locked = self.outbox.lock_held(&rows).await?;
+            // The deletion of a row that an operator is changing would stop the whole round.
+            let in_use = rows.extract_if(.., |row| row.is_held && !locked.contains(&row.id));
+            in_use.for_each(|row| plan.decide(row, Verdict::Hold));
+            if rows.is_empty() {
+                continue;
+            }
             match create(self.client, &rows, self.report).await {
                 Ok(Answer::Each(outcomes)) => {
                     for (row, outcome) in rows.into_iter().zip(outcomes) {

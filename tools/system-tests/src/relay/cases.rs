@@ -129,6 +129,25 @@ pub(super) fn malformed_rows(site: &mut Site) -> Result<()> {
     stop(relay)
 }
 
+/// Goal: a transaction that changes a held row stops no other row, and the change is what becomes the task.
+pub(super) fn open_correction(site: &mut Site) -> Result<()> {
+    let limit =
+        |site: &Site, value| site.cluster.command(0, &["queue", "policy", "set", "edited", "--max-pending", value]);
+    limit(site, "1")?;
+    site.insert(&tasks("edited", (1, 3), ""))?;
+    let relay = site.relay()?;
+    site.wait_for_rows(2, 0)?;
+    let corrected = tasks("edited", (4, 4), "");
+    let open =
+        Open::begin(site, &format!("UPDATE codeq_outbox SET task = ({corrected}) WHERE task->>'payload' = '2'"))?;
+    limit(site, "none")?;
+    site.wait_for_rows(1, 0)?;
+    open.commit(site)?;
+    site.wait_for_tasks("edited", [1, 3, 4])?;
+    site.wait_for_rows(0, 0)?;
+    stop(relay)
+}
+
 /// Goal: many rows of a full queue, of a full fairness key and behind refused rows do not stop the rows after them, and
 /// all become tasks in the end.
 pub(super) fn held_rows(site: &mut Site, count: usize) -> Result<()> {

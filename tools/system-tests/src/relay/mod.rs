@@ -49,6 +49,7 @@ pub fn test(codeq: &Path, options: &RelayOptions) -> Result<()> {
     step("late commit", &cases::late_commit)?;
     step("crash before the deletion", &cases::crash_before_deletion)?;
     step("malformed rows", &cases::malformed_rows)?;
+    step("open correction", &cases::open_correction)?;
     step("held rows", &|site| cases::held_rows(site, held_rows))?;
     if !quick {
         step("frozen relay", &cases::frozen_relay)?;
