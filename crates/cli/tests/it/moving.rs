@@ -447,3 +447,27 @@ fn a_queue_is_purged_and_deleted() {
     assert_eq!(run(&server, &["schedule", "list", "--field", "command"]).trim(), "other");
     server.stop();
 }
+
+/// Goal: a debounced key moves with its newest task, so that the next change replaces that one and runs last.
+#[test]
+fn a_debounced_key_stays_with_the_newest_task() {
+    let [source, target] = [(); 2].map(|()| MemoryServer::start(&[]));
+    let change = |server: &MemoryServer, version: &str, delay: &str| {
+        let debounced = ["--idempotency-key", "k", "--idempotency-mode", "debounce"];
+        run(server, &[&["task", "create", "index", version, "--delay", delay], &debounced[..]].concat());
+    };
+    change(&source, "1", "0s");
+    let running = source.json(&["task", "claim", "index"]);
+    change(&source, "2", "1h");
+    let [id, token] = ["id", "leaseToken"].map(|name| running[name].as_str().expect("the claim has it"));
+    run(&source, &["task", "abandon", id, "--lease-token", token]);
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let file = folder.path().join("tasks.jsonl").display().to_string();
+    run(&source, &["export", &file]);
+    run(&target, &["import", &file]);
+    change(&target, "3", "0s");
+    let states = tasks(&target, "index").into_iter().map(|task| format!("{} {}", task["payload"], task["state"]));
+    assert_eq!(Vec::from_iter(states), [r#"1 "READY""#, r#"2 "CANCELLED""#, r#"3 "READY""#]);
+    source.stop();
+    target.stop();
+}

@@ -23,7 +23,9 @@ use crate::output::progress::Progress;
 use crate::tasks::call::CommandError;
 use crate::tasks::moving::disk_set::DiskSet;
 use crate::tasks::moving::file::{FORMAT_ALL, Line, Writer};
-use crate::tasks::moving::source_task::{IMPORT_KEY_PREFIX, creation, dead_letter, obstacles, own_key, with_attempts};
+use crate::tasks::moving::source_task::{
+    IMPORT_KEY_PREFIX, creation, dead_letter, is_debounced, obstacles, own_key, with_attempts,
+};
 use crate::tasks::pages::Pages;
 use crate::tasks::received::ReceivedTask;
 
@@ -41,6 +43,9 @@ pub(super) struct QueueExport<'a> {
     written: u64,
     progress: Progress,
     idempotency_keys: DiskSet<'a>,
+    directory: &'a Path,
+    /// The ids of the debounced tasks whose key a newer one has taken over. `None` until a task is debounced.
+    superseded: Option<BTreeSet<String>>,
     /// The number of dead letters that had an idempotency key.
     dropped_keys: u64,
     /// The ids of the delayed tasks that hold up their ordering keys.
@@ -67,6 +72,8 @@ impl<'a> QueueExport<'a> {
             written: 0,
             progress: Progress::new(),
             idempotency_keys: DiskSet::new(directory)?,
+            directory,
+            superseded: None,
             dropped_keys: 0,
             retries: BTreeSet::new(),
             held_until: BTreeMap::new(),
@@ -150,6 +157,19 @@ impl<'a> QueueExport<'a> {
         }
     }
 
+    async fn find_superseded(&self) -> Result<BTreeSet<String>, CommandError> {
+        let (mut keys, mut superseded) = (DiskSet::new(self.directory)?, BTreeSet::new());
+        let mut pages = self.pages(&["DELAYED", "READY", "LEASED"], "-created", ("include", ""));
+        while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
+            for task in tasks.iter().filter(|source| is_debounced(source)).map(ReceivedTask::task) {
+                if !keys.insert(task.idempotency_key)? {
+                    superseded.insert(task.id.as_str().to_owned());
+                }
+            }
+        }
+        Ok(superseded)
+    }
+
     fn is_retry(&self, source: &ReceivedTask) -> bool {
         self.retries.contains(source.task().id.as_str())
     }
@@ -164,6 +184,9 @@ impl<'a> QueueExport<'a> {
         let mut pages = self.pages(states, order, ("include", "payload"));
         while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
             for source in tasks.iter().filter(|source| is_wanted(source)) {
+                if self.superseded.is_none() && is_debounced(source) {
+                    self.superseded = Some(self.find_superseded().await?);
+                }
                 if self.seen.insert(source.task().id.as_str())? {
                     self.write(source)?;
                 }
@@ -187,7 +210,8 @@ impl<'a> QueueExport<'a> {
             output::note(&format!("warning: {name} {what}: {effect}"));
         }
         self.written += 1;
-        let mut key = own_key(source);
+        let is_superseded = self.superseded.as_ref().is_some_and(|all| all.contains(source.task().id.as_str()));
+        let mut key = own_key(source).filter(|_| !is_superseded);
         if is_dead {
             self.dropped_keys += u64::from(key.is_some_and(|key| !key.starts_with(IMPORT_KEY_PREFIX)));
             return self.file.write(&Line::DeadLetter(dead_letter(source)?));

@@ -32,6 +32,10 @@ pub(super) fn own_key(source: &ReceivedTask) -> Option<String> {
     (!key.is_empty() && !key.starts_with(SESSION_KEY_PREFIX)).then(|| key.into())
 }
 
+pub(super) fn is_debounced(source: &ReceivedTask) -> bool {
+    source.members.get("idempotencyMode").is_some_and(|mode| mode.get() == r#""debounce""#)
+}
+
 /// Returns the properties that cannot move, each with what `--force` makes of it.
 pub(super) fn obstacles(source: &ReceivedTask) -> impl Iterator<Item = (&'static str, &'static str)> {
     let options = source.options();
