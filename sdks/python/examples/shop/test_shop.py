@@ -143,6 +143,7 @@ def check_statements(shop: Shop) -> None:
     assert shop.ended(cancelled)["state"] == "CANCELLED"
     for statement, customer in ((waiting, first), (other, second)):
         assert shop.ended(statement)["result"] == {"orders": 4 * ROUND // len(CUSTOMERS), "cents": spent([customer])}
+        assert shop.web.delete(f"/statements/{statement}").status_code == 409
         assert shop.admin.artifact(statement, "orders.csv").count(b"\n") == 1 + 4 * ROUND // len(CUSTOMERS)
 
 

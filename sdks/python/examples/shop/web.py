@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fastapi import FastAPI, HTTPException, Request
 from fastapi.responses import JSONResponse
 
-from codeq import Error
+from codeq import Error, Refused
 
 from . import search, statements
 from .app import app
@@ -81,4 +81,5 @@ async def cancel_statement(task: str) -> None:
 @web.exception_handler(Error)
 async def answer_error(_request: Request, error: Error) -> JSONResponse:
     """Answers a request whose call to codeq has failed."""
-    return JSONResponse({"code": error.code}, {"task_not_found": 404, "queue_full": 429}.get(error.code, 503))
+    status = error.problem.status if isinstance(error, Refused) else 503
+    return JSONResponse({"code": error.code}, status if status in (400, 404, 409) else 503)
