@@ -19,7 +19,7 @@ use crate::settings::{
 use crate::sources::Reading;
 use crate::table::room;
 use crate::values::{Origin, Values};
-use crate::{cluster as cluster_settings, dialect, disk, ineffective, memory, show, sso, traces, webhooks};
+use crate::{cluster as cluster_settings, dialect, disk, ineffective, literals, memory, show, sso, traces, webhooks};
 use auth::rate_limits::{Rate, Rates};
 
 /// Default leader lease, unless the election timeout requires a shorter one.
@@ -69,6 +69,7 @@ impl Reading {
     pub fn configuration(&self) -> Result<Configuration, Refused> {
         let values = &self.values;
         let (mut notices, mut problems) = (self.notices.clone(), self.problems.clone());
+        notices.extend(literals::notices(values));
         let access = access::decide(values, &mut notices, &mut problems);
         // An unreadable directory is reported when the server starts.
         let recorded = cluster::recorded_identity(values.text("dataDir").as_ref()).ok().flatten();
@@ -392,7 +393,10 @@ fn check_directory(values: &Values, identity: &Identity, problems: &mut Vec<Stri
         let given = values.shown(name);
         values.refuse_if(given != recorded, &[name, "dataDir"], problems, || {
             let anew = match name {
-                "shards" => " (with Docker Compose: docker compose down --volumes, which deletes all tasks)",
+                "shards" => {
+                    ". To keep the tasks, move them there with codeq export --all-tenants and codeq import. With \
+                     Docker Compose, docker compose down --volumes deletes them instead"
+                }
                 _ => "",
             };
             format!(

@@ -27,6 +27,8 @@ pub(crate) enum Data {
     Null,
     /// A string.
     Text(String),
+    /// A string with a YAML tag of another program, such as `!ENV`. The tag has no effect.
+    Tagged(String),
     /// A number or a boolean, in its original spelling.
     Bare(String),
     List(Vec<Node>),
@@ -81,6 +83,11 @@ fn parse_yaml(text: &str) -> Result<Node, SyntaxError> {
 fn from_yaml(yaml: MarkedYaml<'_>) -> Result<Node, SyntaxError> {
     let line = yaml.span.start.line();
     let data = match yaml.data {
+        YamlData::Representation(text, style, Some(tag))
+            if !tag.is_yaml_core_schema() && (style != ScalarStyle::Plain || matches!(plain(&text), Data::Text(_))) =>
+        {
+            Data::Tagged(text.into_owned())
+        }
         YamlData::Representation(text, ScalarStyle::Plain, _) => plain(&text),
         YamlData::Representation(text, ..) => Data::Text(text.into_owned()),
         YamlData::Sequence(items) => Data::List(items.into_iter().map(from_yaml).collect::<Result<_, _>>()?),
@@ -192,10 +199,30 @@ impl Node {
     pub(crate) fn text(&self, variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<String>, String> {
         Ok(match &self.data {
             Data::Null => None,
-            Data::Text(text) => Some(fill_in(text, variable)?),
+            Data::Text(text) | Data::Tagged(text) => Some(fill_in(text, variable)?),
             Data::Bare(text) => Some(text.clone()),
             Data::List(_) | Data::Map(_) => Some(self.json(variable)?.to_string()),
         })
+    }
+
+    /// Returns the line and a description of each string that probably does not mean what its author thinks.
+    pub(crate) fn doubts(&self) -> Vec<(usize, &'static str)> {
+        // Before a brace or a second pair, the pair is needed.
+        let is_needless = |text: &str| text.replace("$$$$", "").replace("$${", "").contains("$$");
+        match &self.data {
+            Data::Tagged(text) if !text.contains("${") => {
+                vec![(
+                    self.line,
+                    "a YAML tag has no effect, so the text after it is the value; for a variable, write ${NAME}",
+                )]
+            }
+            Data::Text(text) if is_needless(text) => {
+                vec![(self.line, "$$ stands for one dollar sign; write $$$$ for two, or $ for one")]
+            }
+            Data::List(items) => items.iter().flat_map(Node::doubts).collect(),
+            Data::Map(pairs) => pairs.iter().flat_map(|(_, _, value)| value.doubts()).collect(),
+            _ => Vec::new(),
+        }
     }
 
     /// The value as JSON.
@@ -206,7 +233,7 @@ impl Node {
         use serde_json::Value;
         Ok(match &self.data {
             Data::Null => Value::Null,
-            Data::Text(text) => Value::String(fill_in(text, variable)?),
+            Data::Text(text) | Data::Tagged(text) => Value::String(fill_in(text, variable)?),
             Data::Bare(text) => serde_json::from_str(text).unwrap_or_else(|_| Value::String(text.clone())),
             Data::List(items) => Value::Array(items.iter().map(|item| item.json(variable)).collect::<Result<_, _>>()?),
             Data::Map(pairs) => {
@@ -226,7 +253,10 @@ fn fill_in(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Stri
             filled.push('$');
             after
         } else if let Some((name, after)) = after.strip_prefix('{').and_then(|after| after.split_once('}')) {
-            filled.push_str(&variable(name).ok_or(format!("the environment variable {name} is not set"))?);
+            filled.push_str(&variable(name).ok_or_else(|| match name.split_once([':', '-', '?']) {
+                Some((name, _)) => format!("a variable cannot have a default here; write ${{{name}}}, and set it"),
+                None => format!("the environment variable {name} is not set"),
+            })?);
             after
         } else {
             filled.push('$');
@@ -341,6 +371,16 @@ mod tests {
         assert_eq!(fill("$${NAME} 5$ $x $"), Ok("${NAME} 5$ $x $".into()));
         assert_eq!(fill("${OTHER}"), Err("the environment variable OTHER is not set".into()));
         assert_eq!(fill("${NAME"), Ok("${NAME".into()));
+        assert!(fill("${NAME:-x}").is_err_and(|why| why.ends_with("write ${NAME}, and set it")));
+    }
+
+    #[test]
+    fn tags_and_needless_escapes_keep_their_meaning_and_are_named() {
+        let yaml = "a: !ENV NAME\nb: [pa$$w0rd]\nc: !ENV ${NAME}\nd: $${NAME} $$$$\ne: !!str x\nf: !ENV 7\n";
+        let node = parse_yaml(yaml).expect("it is YAML");
+        assert_eq!(Vec::from_iter(node.doubts().iter().map(|(line, _)| *line)), [1, 2]);
+        let text = node.text(&|_| Some("value".into())).expect("it is set").expect("it is something");
+        assert_eq!(text, r#"{"a":"NAME","b":["pa$w0rd"],"c":"value","d":"${NAME} $$","e":"x","f":7}"#);
     }
 
     #[test]

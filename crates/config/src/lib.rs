@@ -24,6 +24,7 @@ mod file;
 pub mod files;
 mod ineffective;
 pub mod kinds;
+mod literals;
 mod memory;
 pub mod names;
 mod notice;

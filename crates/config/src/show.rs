@@ -122,6 +122,11 @@ pub fn reference() -> String {
          A setting can be set with a flag, an environment variable, or the configuration file (`--config`), in this \
          order of\n\
          precedence. In the file, use the name of the setting (`http.addr: \":8080\"`) or nested keys.\n\n\
+         In the file, `${NAME}` is the value of an environment variable, which must be set, and `$$` is a dollar \
+         sign. Nothing else is\n\
+         expanded: `$NAME`, `~`, YAML tags and the quotes of an environment file stay in the value, with a warning. \
+         `auth.strict` refuses a\n\
+         secret that is only `$NAME`.\n\n\
          `codeq config show --origin` prints all values with their origins, `codeq config template` prints a file with \
          all\n\
          settings, and `codeq config check` validates the settings.\n\n\

@@ -177,6 +177,8 @@ impl Inputs {
             Ok(root) => root,
             Err(problem) => return gathered.problems.push(problem),
         };
+        let doubt = |(line, doubt)| Notice::warning(format!("{}:{line}: {doubt}", path.display()));
+        gathered.notices.extend(root.doubts().into_iter().map(doubt));
         let mut walk = Walk { inputs: self, file: path.display().to_string().into(), holds_secret: false, gathered };
         match &root.data {
             Data::Null => {}
