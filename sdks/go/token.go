@@ -82,7 +82,7 @@ func (f *tokenFile) token(context.Context) (string, error) {
 			return "", err
 		}
 		// A program that rewrites the file leaves it empty for a moment.
-		if token := strings.TrimSpace(string(text)); token != "" {
+		if token := strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff")); token != "" {
 			f.text, f.read = token, time.Now()
 		}
 	}

@@ -57,7 +57,8 @@ impl TokenSource {
         TokenSource::Function(Arc::new(move || match std::fs::read_to_string(&path) {
             // A file is empty for a moment while it is rewritten.
             Ok(token) if token.trim().is_empty() => Err(format!("{} is empty", path.display())),
-            read => read.map_err(|why| format!("{}: {why}", path.display())),
+            Ok(token) => Ok(token.trim_start_matches('\u{feff}').to_owned()),
+            Err(why) => Err(format!("{}: {why}", path.display())),
         }))
     }
 

@@ -35,6 +35,8 @@ use crate::route::{Matched, RequestBody, Serving, ready};
 use crate::routes;
 use crate::tasks::result::refuse_unread;
 
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
 /// What a browser accepts as the answer to a request for a stream.
 const EVENTS: &str = "text/event-stream";
 
@@ -148,6 +150,10 @@ impl Edge {
             }
             body => body?,
         };
+        // Editors of Windows begin a file with it.
+        if call.body.starts_with(BYTE_ORDER_MARK) {
+            call.body = call.body.slice(BYTE_ORDER_MARK.len()..);
+        }
         let reply = self.run(&matched, &call, self.dispatch(&matched, &call)).await?;
         let reply = dialect::write(dialect, reply).below(|| state.site.prefix(&call.head.headers, from));
         self.warning_log.write(&call.principal.tenant, &call.warnings);

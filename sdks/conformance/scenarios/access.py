@@ -63,7 +63,9 @@ def token_file(run: Run) -> None:
     work(subject, run.queue)
     running = subject.create(run.queue, sleeps(1_000, {"kept": True}), maxAttempts=1)
     subject.event("started", running)
-    Path(run.file("renewed", "other\n")).replace(path)
+    renewed = Path(run.file("renewed", ""))
+    renewed.write_bytes("other\r\n".encode("utf-8-sig"))  # As an editor of Windows saves it.
+    renewed.replace(path)
     valid = "other"
     run.server.wait_state(running, "COMPLETED")
     expect_equal(completed(subject, subject.create(run.queue, returns({"renewed": True}))), {"renewed": True}, "result")

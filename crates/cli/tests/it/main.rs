@@ -21,6 +21,7 @@ mod forming;
 mod investigation;
 mod leaving;
 mod many;
+mod mistakes;
 mod moving;
 mod operate;
 mod other_names;

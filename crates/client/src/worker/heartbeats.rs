@@ -51,7 +51,7 @@ async fn extend(state: Arc<WorkerState>, due: Vec<Job>, calls: Arc<Semaphore>) {
     let mut running = JoinSet::new();
     for job in due {
         if let Some(Some(extended)) = answers.next() {
-            state.leases.on_extension(&job, sent, Ok(extended));
+            state.leases.on_extension(&job, sent, &Ok(extended));
             continue;
         }
         let call = calls.clone().acquire_owned().await.expect("the semaphore is never closed");
@@ -59,7 +59,7 @@ async fn extend(state: Arc<WorkerState>, due: Vec<Job>, calls: Arc<Semaphore>) {
         running.spawn(async move {
             let (sent, Task { id, lease_token, .. }) = (Instant::now(), job.task());
             let extension = state.client.extend_within(id, lease_token, Some(state.lease), Some(patience)).await;
-            state.leases.on_extension(&job, sent, extension);
+            state.leases.on_extension(&job, sent, &extension);
             drop(call);
         });
     }

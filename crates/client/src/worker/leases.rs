@@ -93,12 +93,12 @@ impl Leases {
     }
 
     /// Records the answer to an extension that was sent at `sent`.
-    pub(super) fn on_extension(&self, job: &Job, sent: Instant, answer: Result<Extended, Error>) {
+    pub(super) fn on_extension(&self, job: &Job, sent: Instant, answer: &Result<Extended, Error>) {
         let held = job.held();
-        held.notice(&answer);
+        held.notice(answer);
         let mut lease = lock(&held.lease);
         match answer {
-            Ok(Extended { lease_ms, .. }) => *lease = lease.extended(sent, Duration::from_millis(lease_ms)),
+            Ok(extended) => *lease = lease.extended(sent, Duration::from_millis(extended.lease_ms)),
             Err(_) if lease.state == LeaseState::Lost => {}
             // The next checks retry until the lease expires.
             Err(_) => lease.state = LeaseState::Held,

@@ -77,6 +77,10 @@ fn serve(state: &HttpState, call: &Call, name: &str) -> ApiResult<Reply> {
             let detail = "this build has no such file; reload the page";
             return Err(Box::new(Problem::new(Code::RouteNotFound, detail)));
         }
+        None if name.starts_with("v1/codeq/") || name.contains("/v1/codeq/") => {
+            let detail = "this is an address of the dashboard; give the client the server's URL, which ends before /ui";
+            return Err(Box::new(Problem::new(Code::RouteNotFound, detail)));
+        }
         None => find(PAGE).expect("a test checks that the page exists"),
     };
     let is_page = *name == PAGE;

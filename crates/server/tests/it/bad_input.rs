@@ -715,3 +715,12 @@ async fn requests_that_stop_half_way_are_ended() {
     }
     target.stop().await;
 }
+
+/// Goal: a body from a file that an editor of Windows has saved is read like any other.
+#[tokio::test]
+async fn a_byte_order_mark_is_ignored() {
+    let server = Running::open().await;
+    let created = server.client().post_text("/tasks", "\u{feff}{\"command\": \"mail\", \"payload\": 1}\r\n").await;
+    assert_eq!(created.expect(202)["payload"], 1);
+    server.stop().await;
+}

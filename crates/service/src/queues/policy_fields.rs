@@ -32,7 +32,9 @@ pub(super) fn check_required(topic: &TopicPolicy) -> ApiResult<()> {
         _ if topic.dead_letter_topic_ref.is_empty() => broken("deadLetterTopicRef", LABEL_RULE),
         _ => return Ok(()),
     };
-    Err(Box::new(Problem { hint: Some("PATCH changes single fields, and requires none".into()), ..*missing }))
+    let hint = "PATCH changes single fields, and requires none. PUT requires this one for the clients of codeQ, unless \
+                the request has the header Codeq-Payload: json";
+    Err(Box::new(Problem { hint: Some(hint.into()), ..*missing }))
 }
 
 /// Checks a policy. `payload_most` is the limit of the server for payloads.

@@ -6,6 +6,7 @@ import math
 import os
 import time
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 
 KEPT = 60.0
@@ -26,7 +27,7 @@ class Tokens:
         if not token and not file:
             token = variables.get("CODEQ_TOKEN")
             file = None if token else variables.get("CODEQ_TOKEN_FILE")
-        self._source = Path(file).read_text if file else token if callable(token) else None
+        self._source = partial(Path(file).read_text, "utf-8-sig") if file else token if callable(token) else None
         self._kept = FILE_KEPT if file else KEPT
         self.current = _checked(token) if isinstance(token, str) else ""
         self._due_at = -math.inf if self._source else math.inf

@@ -80,7 +80,7 @@ final class Credentials {
 
     private synchronized String read(Path file) throws IOException {
         if (isStale || System.nanoTime() - cachedAt > FILE_AGE) {
-            var text = Files.readString(file);
+            var text = Files.readString(file).replace("\ufeff", "");
             // A program that rewrites the file leaves it empty for a moment.
             isStale = text.isBlank();
             if (!isStale) {

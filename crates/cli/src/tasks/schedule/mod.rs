@@ -1,30 +1,36 @@
 //! `codeq schedule`: creates tasks at the times of a cron expression or at an interval.
 
+mod definition;
+mod target;
+
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use api::json::Seconds;
 use api::v1::resources::Schedule;
-use clap::{Args, Subcommand, ValueEnum};
-use client::{AnyRequest, Client, Missed, NewSchedule, NewTask, Repeat, path_segment};
+use clap::{ArgGroup, Args, Subcommand};
+use client::{AnyRequest, Client, Repeat};
 
 use crate::output;
 use crate::output::table::{cell, cells, columns};
-use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
+use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::OneQueueArgs;
-use crate::tasks::input::read_json;
 use crate::tasks::list::{List, PageArgs};
-use crate::tasks::options::TaskOptionArgs;
-use crate::tasks::spelling::warn_if_similar;
+use crate::tasks::schedule::definition::DefinitionArgs;
+use crate::tasks::schedule::target::ScheduleArgs;
 
 #[derive(Subcommand)]
 pub(crate) enum ScheduleCommand {
-    /// Create or replace a schedule.
+    /// Create or replace a schedule. Omitted options get their defaults; `edit` keeps them.
+    #[command(group(ArgGroup::new("when").args(["cron", "every"]).required(true)))]
     #[command(after_help = "Examples:\n  \
         codeq schedule set report nightly '{\"kind\":\"daily\"}' --cron '30 2 * * *' --time-zone \
         Europe/Berlin\n  \
         codeq schedule set sync pull --every 15m")]
-    Set(Box<SetArgs>),
+    Set(Box<DefinitionArgs>),
+    /// Change a schedule, and keep everything that the command does not name. To remove an option, use `set`.
+    #[command(after_help = "Example:\n  codeq schedule edit report nightly --cron '30 3 * * *'")]
+    Edit(Box<DefinitionArgs>),
     /// List schedules with their next runs.
     #[command(after_help = "Example:\n  codeq schedule list report")]
     List(ListArgs),
@@ -46,68 +52,6 @@ pub(crate) enum ScheduleCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct ScheduleArgs {
-    /// Queue name.
-    #[arg(value_name = "QUEUE")]
-    command: String,
-    /// Schedule name, unique in its queue.
-    name: String,
-    #[command(flatten)]
-    call: CallArgs,
-}
-
-/// What happens to missed runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum MissedRuns {
-    /// Run the latest one.
-    Once,
-    /// Run the latest 100.
-    All,
-    /// Run none, unless the latest one is at most a minute late.
-    Skip,
-}
-
-#[derive(Args)]
-pub(crate) struct SetArgs {
-    #[command(flatten)]
-    target: ScheduleArgs,
-    /// Payload of the tasks: any JSON value, or `-` for standard input.
-    #[arg(default_value = "null")]
-    payload: String,
-    /// Cron expression: minute, hour, day of the month, month, day of the week. A sixth field before them means
-    /// seconds.
-    #[arg(long, value_name = "EXPRESSION", required_unless_present = "every", conflicts_with = "every")]
-    cron: Option<String>,
-    /// Time between two runs, for example 15m. It counts from --start-at. Without a start, the runs are at its
-    /// multiples since 1970 in UTC, such as each quarter of an hour.
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration)]
-    every: Option<Duration>,
-    /// Time zone of the cron expression, for example Europe/Berlin.
-    #[arg(long, value_name = "NAME", default_value = "UTC")]
-    time_zone: String,
-    /// What to do with runs that were missed during an outage.
-    #[arg(long, value_enum, default_value_t = MissedRuns::Once)]
-    missed: MissedRuns,
-    /// What to do with a run while the task of the last one has not ended.
-    #[arg(long, value_parser = ["allow", "skip"], default_value = "allow")]
-    overlap: String,
-    /// Start a batch with each run, to which its task can add. --overlap then covers the whole batch.
-    #[arg(long)]
-    batch: bool,
-    /// Time before which the schedule does not run: RFC 3339, or a date such as 2027-02-01 for its 00:00 in UTC.
-    #[arg(long, value_name = "TIME", value_parser = time)]
-    start_at: Option<SystemTime>,
-    /// Whether --every counts from --start-at, or from 1970.
-    #[arg(long, value_name = "true|false", hide_possible_values = true)]
-    counts_from_start: Option<bool>,
-    /// Time after which the schedule does not run, in the same forms.
-    #[arg(long, value_name = "TIME", value_parser = time)]
-    end_at: Option<SystemTime>,
-    #[command(flatten)]
-    options: TaskOptionArgs,
-}
-
-#[derive(Args)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
     queue: OneQueueArgs,
@@ -119,7 +63,14 @@ pub(crate) struct ListArgs {
 
 pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
     match command {
-        ScheduleCommand::Set(args) => call(&args.target.call.endpoint, |client| set(client, args)),
+        ScheduleCommand::Set(args) => call(&args.target.call.endpoint, |client| async move {
+            definition::set(&client, args).await?;
+            show(client, &args.target).await
+        }),
+        ScheduleCommand::Edit(args) => call(&args.target.call.endpoint, |client| async move {
+            definition::edit(&client, args).await?;
+            show(client, &args.target).await
+        }),
         ScheduleCommand::List(ListArgs { queue, page, call: given }) => call(&given.endpoint, |client| async move {
             let header = ["QUEUE", "SCHEDULE", "WHEN", "TIME ZONE", "NEXT RUN", "RUNS"];
             let row = |schedule: &Schedule<String>| {
@@ -155,53 +106,13 @@ pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
 
 /// Deletes a schedule. The answer has no body that could carry a warning, so the schedule is read first.
 async fn delete(client: Client, target: &ScheduleArgs) -> Result<(), CommandError> {
-    let answer = client.send(AnyRequest::get(&target.path(""))).await.ok();
-    let known = answer.and_then(|answer| serde_json::from_slice::<Schedule<String>>(&answer.body).ok());
+    let known = target.read(&client).await.ok();
     client.delete_schedule(&target.command, &target.name).await?;
     if let Some(owner) = known.and_then(|schedule| schedule.owner) {
         let advice = "remove the schedule from its code, or pause it";
         output::note(&format!("warning: {owner} declares this schedule, and creates it again while it runs; {advice}"));
     }
     Ok(())
-}
-
-impl ScheduleArgs {
-    fn path(&self, rest: &str) -> String {
-        format!("/v1/codeq/schedules/{}/{}{rest}", path_segment(&self.command), path_segment(&self.name))
-    }
-}
-
-async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
-    let ScheduleArgs { command, name, .. } = &args.target;
-    warn_if_similar(&client, command).await;
-    let task = args.options.add_to(NewTask::new(command, &read_json("payload", &args.payload)?)?);
-    let mut schedule = match (&args.cron, args.every) {
-        (Some(cron), _) => NewSchedule::cron(name, cron, task),
-        (None, every) => NewSchedule::every(name, every.unwrap_or_default(), task),
-    };
-    if args.overlap == "skip" {
-        schedule = schedule.skip_overlap();
-    }
-    if args.batch {
-        schedule = schedule.batch();
-    }
-    let schedule = args.start_at.into_iter().fold(schedule, NewSchedule::start_at);
-    let schedule = args.counts_from_start.into_iter().fold(schedule, NewSchedule::counts_from_start);
-    let schedule = args.end_at.into_iter().fold(schedule, NewSchedule::end_at);
-    let missed = match args.missed {
-        MissedRuns::Once => Missed::Once,
-        MissedRuns::All => Missed::All,
-        MissedRuns::Skip => Missed::Skip,
-    };
-    let body = serde_json::to_vec(&schedule.time_zone(&args.time_zone).missed(missed)).map_err(anyhow::Error::from)?;
-    print_warnings(&client.send(AnyRequest::put(&args.target.path("")).body(body)).await?);
-    show(client, &args.target).await
-}
-
-fn time(text: &str) -> Result<SystemTime, &'static str> {
-    let ms = api::time::parse(text).or_else(|| api::time::parse(&format!("{text}T00:00:00Z")));
-    let ms = ms.ok_or("a time has the form 2026-01-31T23:59:59Z or 2026-01-31")?;
-    Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(ms))
 }
 
 fn change_state(target: &ScheduleArgs, what: &str) -> ExitCode {
