@@ -10,6 +10,7 @@ mod investigation;
 mod limits;
 mod many;
 mod nodes;
+mod order;
 mod reruns;
 mod scripted;
 mod sessions;

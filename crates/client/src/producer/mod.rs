@@ -1,5 +1,7 @@
 //! A producer that creates tasks in the background. Tasks that arrive during a call are sent together in the next one.
 
+mod order;
+
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -9,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use crate::client::Client;
 use crate::error::Error;
 use crate::hooks::Hooks;
+use crate::producer::order::{Order, Turn};
 use crate::routes::create::batch_length;
 use crate::streams::{MESSAGE_BATCH_MAX, Receipt};
 use crate::task::{Created, NewTask};
@@ -18,8 +21,11 @@ const KIB_MAX: u32 = 16 << 10;
 /// Limit of concurrent calls.
 const CALLS_MAX: usize = 4;
 
-/// Creates tasks in the background. Tasks of the same batch are created in the order of [`send`](Producer::send).
-/// Created by [`Client::producer`].
+/// Creates tasks in the background. Created by [`Client::producer`].
+///
+/// Tasks with the same ordering key are created in the order of [`send`](Producer::send), one after the other. If no
+/// server accepts one of them in time, those that wait behind it fail with `Error::Unavailable`. Other tasks can
+/// overtake each other.
 ///
 /// Tasks in flight are limited to 16 MiB. Beyond that, [`send`](Producer::send) waits. The producer uses no batching
 /// delay: a single task is sent immediately.
@@ -48,7 +54,7 @@ const CALLS_MAX: usize = 4;
 /// ```
 #[derive(Debug)]
 pub struct Producer {
-    queue: mpsc::UnboundedSender<QueuedTask>,
+    order: Arc<Order>,
     room: Arc<Semaphore>,
     hooks: Hooks,
 }
@@ -61,6 +67,21 @@ struct QueuedTask {
     task: NewTask,
     ticket: oneshot::Sender<Outcome>,
     permit: OwnedSemaphorePermit,
+    /// Only while a task with an ordering key is in flight.
+    turn: Option<Box<Turn>>,
+}
+
+impl QueuedTask {
+    fn conclude(self, hooks: &Hooks, result: Result<Receipt, Error>) {
+        let QueuedTask { task, ticket, permit, turn } = self;
+        if let Some(turn) = turn {
+            turn.end(&result);
+        }
+        let result = hooks.after_receipt(&task, result);
+        // The send fails if the caller dropped the ticket.
+        let _ = ticket.send(result.map(|receipt| Box::new((receipt, task))));
+        drop(permit);
+    }
 }
 
 /// Resolves to the result of creating one task. The producer creates the task even if the ticket is dropped.
@@ -73,7 +94,8 @@ impl Client {
         let (queue, queued) = mpsc::unbounded_channel();
         // Ends after the producer is dropped and all its tasks are sent.
         tokio::spawn(run(self.clone(), queued));
-        Producer { queue, room: Arc::new(Semaphore::new(KIB_MAX as usize)), hooks: self.shared.hooks.clone() }
+        let hooks = self.shared.hooks.clone();
+        Producer { order: Order::new(queue, hooks.clone()), room: Arc::new(Semaphore::new(KIB_MAX as usize)), hooks }
     }
 }
 
@@ -84,8 +106,7 @@ impl Producer {
         let kib = u32::try_from(task.bytes().div_ceil(1024)).unwrap_or(KIB_MAX).min(KIB_MAX);
         let permit = self.room.clone().acquire_many_owned(kib).await.expect("the semaphore is never closed");
         let (ticket, ack) = oneshot::channel();
-        // If the runtime is shutting down, the ticket returns an error.
-        let _ = self.queue.send(QueuedTask { task, ticket, permit });
+        self.order.admit(QueuedTask { task, ticket, permit, turn: None });
         Ticket(ack)
     }
 
@@ -121,21 +142,18 @@ async fn run(client: Client, mut queued: mpsc::UnboundedReceiver<QueuedTask>) {
         }
         tasks.reserve(waiting.len());
         let mut tickets = Vec::with_capacity(waiting.len());
-        for QueuedTask { task, ticket, permit } in waiting.drain(..) {
+        for QueuedTask { task, ticket, permit, turn } in waiting.drain(..) {
             tasks.push(task);
-            tickets.push((ticket, permit));
+            tickets.push((ticket, permit, turn));
         }
         let length = batch_length(&tasks, MESSAGE_BATCH_MAX);
         let rest = tasks.drain(length..).zip(tickets.drain(length..));
-        waiting.extend(rest.map(|(task, (ticket, permit))| QueuedTask { task, ticket, permit }));
+        waiting.extend(rest.map(|(task, (ticket, permit, turn))| QueuedTask { task, ticket, permit, turn }));
         let (client, mut batch) = (client.clone(), std::mem::take(&mut tasks));
         tokio::spawn(async move {
             let results = client.create_some(&mut batch).await;
-            for ((task, result), (ticket, permit)) in batch.into_iter().zip(results).zip(tickets) {
-                let result = client.shared.hooks.after_receipt(&task, result);
-                // The send fails if the caller dropped the ticket.
-                let _ = ticket.send(result.map(|receipt| Box::new((receipt, task))));
-                drop(permit);
+            for ((task, result), (ticket, permit, turn)) in batch.into_iter().zip(results).zip(tickets) {
+                QueuedTask { task, ticket, permit, turn }.conclude(&client.shared.hooks, result);
             }
             drop(call);
         });
