@@ -19,6 +19,14 @@ const WRAPPERS: [(&[u8], &str, &str); 4] = [
     (b"\x28\xb5\x2f\xfd", "compressed", "zstd -d"),
 ];
 
+/// Refuses an input with these first bytes if it is still encrypted or compressed.
+pub(crate) fn refuse_wrapped(head: &[u8]) -> Result<()> {
+    match WRAPPERS.iter().find(|(magic, ..)| head.starts_with(magic)) {
+        Some((_, state, command)) => bail!("the input is {state}; pass it through {command} first"),
+        None => Ok(()),
+    }
+}
+
 /// Whether the name of a file to write means standard output.
 pub(crate) fn is_stdout(name: &Path) -> bool {
     name == "-" || name == "/dev/stdout"
@@ -41,10 +49,7 @@ impl InputFile {
         let (input, mut head) = (InputFile::open(name)?, [0; 32]);
         // The command reports a file that cannot be read.
         let _ = File::open(input.path()).and_then(|file| file.read_exact_at(&mut head, 0));
-        match WRAPPERS.iter().find(|(magic, ..)| head.starts_with(magic)) {
-            Some((_, state, command)) => bail!("the input is {state}; pass it through {command} first"),
-            None => Ok(input),
-        }
+        refuse_wrapped(&head).map(|()| input)
     }
 
     fn open(name: &Path) -> Result<InputFile> {
@@ -59,17 +64,27 @@ impl InputFile {
     }
 
     fn copy(mut pipe: impl Read) -> Result<InputFile> {
-        let advice = || format!("cannot copy the input to {} (TMPDIR)", std::env::temp_dir().display());
+        let input = InputFile::temporary()?;
+        let bytes = File::create(&input.path).and_then(|mut file| io::copy(&mut pipe, &mut file));
+        let bytes = bytes.with_context(copy_failure)?;
+        ensure!(bytes > 0, "the input is empty; docker exec and kubectl exec pass it on only with -i");
+        Ok(input)
+    }
+
+    /// Reserves the path of a temporary copy, which the caller creates.
+    pub(crate) fn temporary() -> Result<InputFile> {
         let folder = tempfile::Builder::new().prefix("codeq-").permissions(Permissions::from_mode(0o700)).tempdir();
-        let folder = folder.with_context(advice)?;
+        let folder = folder.with_context(copy_failure)?;
         let notice = Notice::new(format!("delete {}, which has a copy of the input", folder.path().display()));
         let path = folder.path().join("copy-of-input");
-        let bytes = File::create(&path).and_then(|mut file| io::copy(&mut pipe, &mut file)).with_context(advice)?;
-        ensure!(bytes > 0, "the input is empty; docker exec and kubectl exec pass it on only with -i");
         Ok(InputFile { path, _copy: Some((folder, notice)) })
     }
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
+}
+
+fn copy_failure() -> String {
+    format!("cannot copy the input to {} (TMPDIR)", std::env::temp_dir().display())
 }

@@ -14,7 +14,9 @@ pub(crate) fn read_json(what: &str, text: &str) -> anyhow::Result<Box<RawValue>>
         "the {what} is missing; give JSON such as '{{}}' as an argument, or on standard input"
     );
     parse(&given).map_err(|error| {
-        if Path::new(text).is_file() {
+        if let Some(name) = text.strip_prefix('@').filter(|name| !name.is_empty()) {
+            anyhow!("{error}\nhint: to read the file, replace {text} with: - < {name}")
+        } else if Path::new(text).is_file() {
             anyhow!("{error}\nhint: to read the file, replace its name with: - < {text}")
         } else if given.trim_start().starts_with(['{', '[', '"']) {
             error
@@ -62,6 +64,7 @@ mod tests {
         assert_eq!(error("\n{\"a\":\n[1,]}"), "invalid JSON (trailing comma at line 3 column 4): [1,]}");
         assert!(error("hello").contains("double quotes"));
         assert!(error("Cargo.toml").ends_with("- < Cargo.toml"));
+        assert!(error("@mail.json").ends_with("replace @mail.json with: - < mail.json"));
         assert!(read_document("absent.json").unwrap_err().to_string().contains("no readable file"));
     }
 }

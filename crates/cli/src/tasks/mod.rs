@@ -6,6 +6,8 @@
 //! |---|---|
 //! | `call` | runs a command with a client, and prints responses and errors |
 //! | `input` | reads JSON from an argument, a file or standard input |
+//! | `records` | reads and checks a file of records |
+//! | `disk_set` | a set of texts that takes no memory |
 //! | `options` | the options of new tasks |
 //! | `filter`, `list` | select tasks, and print a list page by page |
 //! | `pages` | reads a whole list |
@@ -20,6 +22,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod call;
+mod disk_set;
 pub(crate) mod dlq;
 pub(crate) mod events;
 pub(crate) mod filter;
@@ -35,6 +38,7 @@ pub(crate) mod policy;
 pub(crate) mod queue;
 mod rate;
 mod received;
+mod records;
 pub(crate) mod relay;
 pub(crate) mod schedule;
 mod short_id;

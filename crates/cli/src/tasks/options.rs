@@ -34,7 +34,7 @@ pub(crate) struct TaskOptionArgs {
     backoff_max: Option<Duration>,
     /// Cancel the task if no worker has it after this time.
     #[arg(long, value_parser = crate::duration::duration)]
-    expires_in: Option<Duration>,
+    pub(super) expires_in: Option<Duration>,
     /// Maximum duration of an attempt, from 1s.
     #[arg(long, value_parser = crate::duration::duration)]
     attempt_timeout: Option<Duration>,

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use crate::output;
 
 /// Time limit for a request of a check.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Number of queues, in the order of their names, among which a similar name is searched.
 const CANDIDATES_MAX: usize = 500;

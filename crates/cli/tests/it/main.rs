@@ -29,6 +29,7 @@ mod other_versions;
 mod output;
 mod pipes;
 mod process;
+mod records;
 mod released;
 mod resources;
 mod rights;

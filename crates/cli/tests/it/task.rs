@@ -201,7 +201,7 @@ fn payloads_come_from_the_standard_input() {
     assert!(made.status.success(), "{made:?}");
     assert_eq!(String::from_utf8_lossy(&made.stdout).lines().count(), 2500);
     assert_eq!(server.json(&["queue", "get", "many"])["ready"], 2500);
-    // Several requests run concurrently, so the order of the tasks is not defined.
+    // Several requests run concurrently, so the order of tasks without an ordering key is not defined.
     let first = server.json(&["task", "claim", "many"]);
     assert!(first["payload"]["n"].as_u64().is_some_and(|number| number < 2500), "{first}");
     let one = server.with_input(&["task", "create", "one", "-o", "json"], "[1,\n2]");

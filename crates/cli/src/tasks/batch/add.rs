@@ -18,6 +18,8 @@ use crate::tasks::batch::show::{get, print_batch};
 use crate::tasks::batch::target::BatchArgs;
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::input::{read_document, read_stdin};
+use crate::tasks::records::args::RecordArgs;
+use crate::tasks::records::check::bar;
 
 /// Number of lines in a request without `--part-size`, and their size from which it takes no further one.
 const PART_LINES: u16 = 1_000;
@@ -44,15 +46,20 @@ pub(crate) struct AddArgs {
     #[command(flatten)]
     pub(super) target: BatchArgs,
     /// JSON object with `tasks`, `seal` and `whenFull`, a file that has it, or `-` for standard input.
-    #[arg(value_name = "JSON|FILE", default_value = "-")]
+    #[arg(value_name = "JSON|FILE", default_value = "-", conflicts_with = "records")]
     pub(super) tasks: String,
     /// Read one task from each line of standard input, and add them in as many requests as they need.
     #[arg(long, conflicts_with = "tasks")]
     pub(super) lines: bool,
-    /// Maximum number of lines in a request. The default is 1000.
+    #[command(flatten)]
+    pub(super) records: RecordArgs,
+    /// Queue of the tasks of --file. Each record is then a payload, and otherwise a whole task.
+    #[arg(long, value_name = "QUEUE", requires = "file", conflicts_with_all = ["tasks", "lines"])]
+    pub(super) queue: Option<String>,
+    /// Maximum number of tasks of --lines or --file in a request. The default is 1000.
     #[arg(long, value_name = "LINES", requires = "lines", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     part_size: Option<u16>,
-    /// Whether the tasks of --lines wait for room in a full queue, or are refused.
+    /// Whether the tasks of --lines or --file wait for room in a full queue, or are refused.
     #[arg(long, value_name = "CHOICE", requires = "lines", value_parser = ["wait", "refuse"])]
     when_full: Option<String>,
     /// Key with which a repetition of the command adds no task twice, and continues an interrupted list.
@@ -60,10 +67,10 @@ pub(crate) struct AddArgs {
     pub(super) idempotency_key: Option<String>,
 }
 
-/// A task on standard input.
-struct Line<'a> {
-    number: usize,
-    json: Cow<'a, str>,
+/// A task of the input.
+pub(super) struct Line<'a> {
+    pub(super) number: u64,
+    pub(super) json: Cow<'a, str>,
 }
 
 pub(super) fn post(path: &str, body: &str, key: Option<&str>, given: &CallArgs) -> ExitCode {
@@ -88,43 +95,59 @@ async fn change(client: &Client, path: &str, body: String, key: &str) -> Result<
 
 /// Adds the tasks on standard input. It reads them all first, so that a line that is not JSON adds none.
 pub(super) async fn add_lines(client: Client, args: &AddArgs) -> Result<(), CommandError> {
-    let (target, part_size) = (&args.target, args.part_size.unwrap_or(PART_LINES).into());
-    let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
     let (text, mut queues) = (read_stdin()?, Queues::default());
     let lines = read_lines(&text, &mut queues)?;
     queues.check_spelling(&client).await;
-    let (mut rest, mut warned) = (&lines[..], BTreeSet::new());
+    let total = lines.len() as u64;
+    add_parts(&client, args, lines.into_iter().map(Ok), total).await?;
+    get(client, &args.target).await
+}
+
+/// Adds `total` tasks in as many requests as they need. Returns how many of them an earlier command has added.
+pub(super) async fn add_parts<'a>(
+    client: &Client,
+    args: &AddArgs,
+    mut lines: impl Iterator<Item = anyhow::Result<Line<'a>>>,
+    total: u64,
+) -> Result<u64, CommandError> {
+    let (target, part_size) = (&args.target, args.part_size.unwrap_or(PART_LINES).into());
+    let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
+    let (mut sent, mut existed, mut warned) = (0, 0, BTreeSet::new());
     let mut progress = Progress::new();
     let _notice = Notice::new(format!(
         "the batch may have a part of the tasks; to continue, repeat the command with --idempotency-key {key}"
     ));
-    while let Some(Line { number: first, .. }) = rest.first() {
-        progress.show(&format!("adding tasks: {} of {}", lines.len() - rest.len(), lines.len()));
-        let mut bytes = 0;
-        let has_room = |line: &&str| {
-            let has_room = bytes < PART_BYTES_MAX;
-            bytes += line.len();
-            has_room
-        };
-        let tasks: Vec<&str> = rest.iter().map(|line| &*line.json).take(part_size).take_while(has_room).collect();
+    while sent < total {
+        let bar = if args.lines { String::new() } else { bar(sent, total) };
+        progress.show(&format!("adding tasks: {bar}{sent} of {total}"));
+        let (mut part, mut bytes) = (Vec::new(), 0);
+        while part.len() < part_size
+            && bytes < PART_BYTES_MAX
+            && let Some(line) = lines.next().transpose()?
+        {
+            bytes += line.json.len();
+            part.push(line);
+        }
+        let (first, tasks) = (part[0].number, part.iter().map(|line| &*line.json).collect::<Vec<_>>());
         let when_full = args.when_full.as_ref().map(|choice| format!(r#","whenFull":"{choice}""#)).unwrap_or_default();
         let body = format!("{{\"tasks\":[{}]{when_full}}}", tasks.join(","));
-        let key_of_part = format!("{key}/{}", lines.len() - rest.len());
-        let answer = change(&client, &target.path("/tasks"), body, &key_of_part).await.map_err(|error| {
+        let key_of_part = format!("{key}/{sent}");
+        let answer = change(client, &target.path("/tasks"), body, &key_of_part).await.map_err(|error| {
             output::note(&format!(
                 "the tasks before line {first} are in the batch; to continue, repeat the command with \
                  --idempotency-key {key}"
             ));
-            CommandError::JsonRequest(with_line(error, rest))
+            CommandError::JsonRequest(with_line(error, &part))
         })?;
         for Warning { field, detail, .. } in answer.warnings() {
             if warned.insert(detail.clone()) {
-                output::note(&format!("warning: {}: {detail}", line_of(&field, rest).unwrap_or(field)));
+                output::note(&format!("warning: {}: {detail}", line_of(&field, &part).unwrap_or(field)));
             }
         }
-        rest = &rest[tasks.len()..];
+        sent += part.len() as u64;
+        existed += if answer.is_replayed { part.len() as u64 } else { 0 };
     }
-    get(client, target).await
+    Ok(existed)
 }
 
 fn read_lines<'a>(text: &'a str, queues: &mut Queues) -> anyhow::Result<Vec<Line<'a>>> {

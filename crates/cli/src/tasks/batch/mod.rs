@@ -2,6 +2,7 @@
 
 mod add;
 pub(super) mod definition;
+mod file;
 mod lists;
 mod repair;
 mod results;
@@ -14,12 +15,13 @@ use clap::Subcommand;
 use client::Repeat;
 
 use crate::tasks::batch::add::{AddArgs, CreateArgs, add_lines, post};
+use crate::tasks::batch::file::add_file;
 use crate::tasks::batch::lists::{ListArgs, TasksArgs, list, list_tasks};
 use crate::tasks::batch::repair::{ChoiceArgs, RedriveArgs, redrive};
 use crate::tasks::batch::results::{ResultsArgs, list_results};
 use crate::tasks::batch::show::get;
 use crate::tasks::batch::target::{BATCHES, BatchArgs};
-use crate::tasks::call::call;
+use crate::tasks::call::{call, conclude};
 
 #[derive(Subcommand)]
 pub(crate) enum BatchCommand {
@@ -32,6 +34,7 @@ pub(crate) enum BatchCommand {
     /// Add tasks to an open batch.
     #[command(after_help = "Examples:\n  \
         codeq batch add bat-… '{\"tasks\":[{\"command\":\"resize\",\"payload\":2}],\"seal\":true}'\n  \
+        codeq batch add bat-… --file videos.csv --queue transcode\n  \
         codeq batch add bat-… --lines < tasks.ndjson")]
     Add(AddArgs),
     /// List batches, newest first.
@@ -71,6 +74,7 @@ pub(crate) enum BatchCommand {
 pub(crate) fn run(command: &BatchCommand) -> ExitCode {
     match command {
         BatchCommand::Create(args) => post(BATCHES, &args.batch, args.idempotency_key.as_deref(), &args.call),
+        BatchCommand::Add(args) if args.records.file.is_some() => conclude(add_file(args)),
         BatchCommand::Add(args) if args.lines => call(&args.target.call.endpoint, |client| add_lines(client, args)),
         BatchCommand::Add(AddArgs { target, tasks, idempotency_key, .. }) => {
             post(&target.path("/tasks"), tasks, idempotency_key.as_deref(), &target.call)

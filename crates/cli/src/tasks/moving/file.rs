@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Write};
+use std::io::{BufRead, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -16,6 +16,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::output;
+use crate::tasks::records::decode::{Text, Unmarked};
 
 /// The version of the format of a file with the live work of one tenant. Every release reads it.
 pub(super) const FORMAT_LIVE: u32 = 1;
@@ -217,14 +218,18 @@ impl Writer {
     }
 }
 
-/// Returns the lines of a file, except blank ones.
-pub(super) fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line>>> {
+/// Returns the numbered lines of a file, except blank ones.
+pub(super) fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = (u64, std::io::Result<String>)>> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
-    let lines = (1_u64..).zip(BufReader::new(file).lines());
-    Ok(lines.filter(|(_, text)| !text.as_ref().is_ok_and(|text| text.trim().is_empty())).map(move |(number, text)| {
-        let line = text
-            .map_err(anyhow::Error::from)
-            .and_then(|text| Ok(serde_json::from_str(text.trim_start_matches('\u{feff}'))?));
+    let lines = (1_u64..).zip(Text::new(file, Unmarked::Utf8)?.lines());
+    Ok(lines.filter(|(_, text)| !text.as_ref().is_ok_and(|text| text.trim().is_empty())))
+}
+
+/// Returns the lines of an export, except blank ones.
+pub(super) fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line>>> {
+    Ok(lines(path)?.map(move |(number, text)| {
+        let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+        let line = serde_json::from_str(text.trim_start_matches('\u{feff}'));
         line.with_context(|| format!("line {number} of {} is not a line of an export", path.display()))
     }))
 }

@@ -21,6 +21,7 @@ use crate::pipes::InputFile;
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::tokens::Side;
 use crate::tasks::call::{CommandError, conclude, print_warnings};
+use crate::tasks::moving::dashboard_export;
 use crate::tasks::moving::delivery::{Delivery, Kind, TaskCounts};
 use crate::tasks::moving::export::ALL_TENANTS;
 use crate::tasks::moving::file::{self, Fields, Line, LineCounts, Outline, QueueName, Schedule, Task};
@@ -28,7 +29,7 @@ use crate::tasks::moving::position::{Mark, Position, Prefix};
 
 #[derive(Args)]
 pub(crate) struct ImportArgs {
-    /// File that `codeq export` has written, or `-` for standard input.
+    /// File that `codeq export` has written, the dashboard's export of dead letters, or `-` for standard input.
     file: PathBuf,
     #[command(flatten)]
     endpoint: EndpointArgs,
@@ -37,6 +38,8 @@ pub(crate) struct ImportArgs {
 pub(crate) fn import(args: &ImportArgs) -> ExitCode {
     conclude(async {
         let input = InputFile::named(&args.file)?;
+        let converted = dashboard_export::convert(input.path())?;
+        let input = converted.as_ref().unwrap_or(&input);
         let Outline { has_tenants, early_policies } = file::check(input.path())?;
         if let Some(tenant) = args.endpoint.tenant().filter(|tenant| has_tenants && *tenant != ALL_TENANTS) {
             let advice = "remove --tenant and CODEQ_TENANT, or export only that tenant";

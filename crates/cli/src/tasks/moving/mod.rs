@@ -2,10 +2,10 @@
 //!
 //! `file` defines the lines of the file. The export decides everything: `queue_export` the order of the tasks, and
 //! `source_task` their fields. The import sends the lines in their order: `delivery` has its requests for tasks, and
-//! `position` lets it continue after an interruption.
+//! `position` lets it continue after an interruption. `dashboard_export` converts the dashboard's file of dead letters.
 
+mod dashboard_export;
 mod delivery;
-mod disk_set;
 mod export;
 mod file;
 mod import;

@@ -21,7 +21,7 @@ use client::{AnyRequest, Client, path_segment};
 use crate::output;
 use crate::output::progress::Progress;
 use crate::tasks::call::CommandError;
-use crate::tasks::moving::disk_set::DiskSet;
+use crate::tasks::disk_set::DiskSet;
 use crate::tasks::moving::file::{FORMAT_ALL, Line, Writer};
 use crate::tasks::moving::source_task::{
     IMPORT_KEY_PREFIX, creation, dead_letter, is_debounced, obstacles, own_key, with_attempts,

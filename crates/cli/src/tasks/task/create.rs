@@ -1,9 +1,10 @@
 //! `codeq task create` for a single task.
 
 use std::cell::Cell;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use clap::Args;
+use anyhow::ensure;
+use clap::{ArgGroup, Args};
 use client::{AnyRequest, Client, IdempotencyMode, NewTask, Repeat};
 use serde_json::value::RawValue;
 
@@ -13,35 +14,48 @@ use crate::tasks::call::{CallArgs, CommandError, print_warnings};
 use crate::tasks::input::read_json;
 use crate::tasks::options::TaskOptionArgs;
 use crate::tasks::received::ReceivedTask;
+use crate::tasks::records::args::RecordArgs;
 use crate::tasks::spelling::warn_if_similar;
 use crate::tasks::task::lines;
 use crate::tasks::task::target::Target;
 use crate::tasks::task::watch::wait_for_result;
 
 #[derive(Args)]
+#[command(
+    group(ArgGroup::new("ordering").args(["ordering_key", "ordering_key_column"])),
+    group(ArgGroup::new("fairness").args(["fairness_key", "fairness_key_column"]))
+)]
 pub(crate) struct CreateArgs {
     /// Queue name.
     #[arg(value_name = "QUEUE")]
-    command: String,
+    pub(super) command: String,
     /// Payload: any JSON value. Default, or with `-`: read standard input.
+    #[arg(conflicts_with = "records")]
     payload: Option<String>,
     /// Create one task per line of standard input and print the task IDs. Rejected lines are reported on standard error
-    /// and do not affect the others. The order in which the tasks are created is not defined.
+    /// and do not affect the others. Only tasks with an ordering key are created in the order of their lines.
     #[arg(long, conflicts_with_all = ["payload", "idempotency_key"])]
     lines: bool,
     #[command(flatten)]
+    pub(super) records: RecordArgs,
+    /// Column or member that has the idempotency key of each task. Sending the file again then creates only the missing
+    /// tasks.
+    #[arg(long, value_name = "NAME", requires = "file")]
+    #[arg(conflicts_with_all = ["payload", "lines", "idempotency_key", "wait"])]
+    pub(super) idempotency_key_column: Option<String>,
+    #[command(flatten)]
     options: TaskOptionArgs,
     /// Delay before the task becomes ready, for example 90s, 10m or 2h.
-    #[arg(long, value_parser = crate::duration::duration)]
+    #[arg(long, value_parser = crate::duration::duration, conflicts_with = "run_at_column")]
     delay: Option<Duration>,
     /// Time at which the task becomes ready (RFC 3339).
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", conflicts_with = "run_at_column")]
     run_at: Option<String>,
     /// Cancel the task if no worker has it at this time (RFC 3339).
     #[arg(long, value_name = "TIME", conflicts_with = "expires_in")]
     expires_at: Option<String>,
     /// Idempotency key. If a task with this key exists, print that task instead of creating another one.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "records")]
     idempotency_key: Option<String>,
     /// How long the idempotency key is bound: for a time (window), until the task has ended (until-ended), or until a
     /// new task replaces this one while it waits (replace). With debounce, a new task also waits for one that runs.
@@ -56,7 +70,7 @@ pub(crate) struct CreateArgs {
         require_equals = true,
         default_missing_value = "1h",
         value_parser = crate::duration::duration,
-        conflicts_with = "lines"
+        conflicts_with_all = ["lines", "records"]
     )]
     pub(super) wait: Option<Duration>,
     #[command(flatten)]
@@ -102,7 +116,35 @@ fn replay_note(key: &str, received: &ReceivedTask) -> String {
 }
 
 impl CreateArgs {
-    fn task(&self, payload: &RawValue) -> Result<NewTask, client::Error> {
+    /// Refuses the combinations with `--file` that depend on the value of a flag.
+    pub(super) fn check_file_flags(&self) -> anyhow::Result<()> {
+        let mode = self.idempotency_mode.as_deref();
+        ensure!(
+            mode.is_none() || self.idempotency_key_column.is_some(),
+            "with --file, --idempotency-mode requires --idempotency-key-column"
+        );
+        ensure!(
+            mode != Some("debounce") || self.records.ordering_key_column.is_none(),
+            "omit --ordering-key-column: a debounced task is ordered by its idempotency key"
+        );
+        Ok(())
+    }
+
+    /// Returns the time at which a task that is created now expires, in milliseconds since the Unix epoch.
+    pub(super) fn expiry(&self) -> Option<u64> {
+        match &self.expires_at {
+            Some(time) => api::time::parse(time),
+            None => SystemTime::UNIX_EPOCH
+                .elapsed()
+                .ok()?
+                .checked_add(self.options.expires_in?)?
+                .as_millis()
+                .try_into()
+                .ok(),
+        }
+    }
+
+    pub(super) fn task(&self, payload: &RawValue) -> Result<NewTask, client::Error> {
         let mut task = self.options.add_to(NewTask::new(&self.command, payload)?);
         if let Some(delay) = self.delay {
             task = task.delay(delay);

@@ -3,14 +3,17 @@
 //! Each line is sent as soon as it is read; lines that arrive during a request are sent together in the next one. The
 //! task IDs are printed in the order of the lines. A rejected line is reported with its number and does not affect the
 //! others. The command continues if the reader of the IDs closes the pipe.
+//!
+//! An input that begins with a JSON value of several lines creates nothing, because its lines are only fragments.
 
 use std::collections::VecDeque;
-use std::io::{BufRead, ErrorKind};
+use std::io::{self, BufRead, ErrorKind};
 
-use anyhow::anyhow;
+use anyhow::{anyhow, bail};
 use base::text;
 use base::text::NotText;
 use client::{AnyRequest, Client, Created, Error, NewTask, Repeat, Task, Ticket};
+use serde::de::IgnoredAny;
 use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
@@ -20,12 +23,17 @@ use crate::output;
 use crate::output::record::Format;
 use crate::remote::wording;
 use crate::tasks::call::{CommandError, print_warnings};
+use crate::tasks::records::json::is_list_of_objects;
 
 /// Maximum number of tasks without a response.
 const IN_FLIGHT_MAX: usize = 1000;
 
 /// Maximum number of lines that are read but not sent.
 const READ_AHEAD_MAX: usize = 32;
+
+/// Number of lines that show whether a value continues. An incomplete line and one complete value can be the start of
+/// an array by chance, but a second complete value cannot follow them.
+const OPENING_LINES: usize = 3;
 
 /// A non-blank line of standard input.
 struct Line {
@@ -48,7 +56,7 @@ pub(crate) async fn create(
     let producer = client.producer();
     let (sender, mut lines) = mpsc::channel(READ_AHEAD_MAX);
     // Reading from a pipe can block indefinitely, so it has its own thread, which ends with the process.
-    std::thread::Builder::new()
+    let reader = std::thread::Builder::new()
         .name("codeq-lines".into())
         .spawn(move || read(std::io::stdin().lock(), &sender))
         .map_err(|why| anyhow!("cannot read standard input: {why}"))?;
@@ -68,8 +76,8 @@ pub(crate) async fn create(
                 Some(Line { number, payload }) => {
                     all += 1;
                     match payload.and_then(|payload| task(&payload).map_err(|why| why.to_string())) {
-                        Ok(task) if std::mem::take(&mut is_first) => match create_first(&client, task).await {
-                            Ok(id) => print_id(&id, format),
+                        Ok(task) if std::mem::take(&mut is_first) => match create_first(&client, task, &client::idempotency_key()).await {
+                            Ok((id, _)) => print_id(&id, format),
                             Err(why) => refuse(number, &wording::of_error(&why)),
                         },
                         Ok(task) => waiting.push_back((number, producer.send(task).await)),
@@ -86,16 +94,17 @@ pub(crate) async fn create(
             }
         }
     }
+    reader.join().expect("the reader does not panic")?;
     if failed > 0 { Err(anyhow!("{failed} of {all} lines failed").into()) } else { Ok(()) }
 }
 
 /// Creates a task with a request of its own, and prints the warnings. They hold for all lines, which share their
-/// options.
-async fn create_first(client: &Client, task: NewTask) -> Result<String, Error> {
-    let body = serde_json::to_vec(&task.idempotency_key(&client::idempotency_key())).expect("a task is JSON");
+/// options. Returns the ID of the task, and whether it existed.
+pub(super) async fn create_first(client: &Client, task: NewTask, key: &str) -> Result<(String, bool), Error> {
+    let body = serde_json::to_vec(&task.idempotency_key(key)).expect("a task is JSON");
     let answer = client.send(AnyRequest::post("/v1/codeq/tasks", body, Repeat::Always)).await?;
     print_warnings(&answer);
-    Ok(answer.json::<Task>()?.id)
+    Ok((answer.json::<Task>()?.id, answer.is_replayed))
 }
 
 fn print_id(id: &str, format: Format<'_>) {
@@ -113,11 +122,13 @@ async fn first(waiting: &mut VecDeque<(u64, Ticket)>) -> (u64, Result<Created, E
 }
 
 /// Sends the lines of `input` to `lines`.
-fn read(input: impl BufRead, lines: &mpsc::Sender<Line>) {
-    for (number, line) in (1..).zip(text::Lines::new(input)) {
+fn read(input: impl BufRead, lines: &mpsc::Sender<Line>) -> anyhow::Result<()> {
+    let input = (1..).zip(text::Lines::new(input));
+    let mut input = input.filter(|(_, line)| !line.as_ref().is_ok_and(|line| line.trim().is_empty()));
+    let opening = read_opening(&mut input)?;
+    for (number, line) in opening.into_iter().chain(input) {
         let is_last = line.as_ref().is_err_and(|why| why.kind() != ErrorKind::InvalidData);
         let payload = match line {
-            Ok(line) if line.trim().is_empty() => continue,
             // The parser sees a single line, so its line number is always 1.
             Ok(line) => serde_json::from_str(&line)
                 .map_err(|why| format!("invalid JSON: {}", why.to_string().replace("at line 1 column", "at column"))),
@@ -127,7 +138,39 @@ fn read(input: impl BufRead, lines: &mpsc::Sender<Line>) {
             }),
         };
         if lines.blocking_send(Line { number, payload }).is_err() || is_last {
-            return;
+            break;
         }
     }
+    Ok(())
+}
+
+/// Reads the first line, and more only while they continue its value. Refuses a value of several lines.
+fn read_opening<L: Iterator<Item = (u64, io::Result<String>)>>(input: &mut L) -> anyhow::Result<Vec<L::Item>> {
+    let (mut opening, mut text) = (Vec::new(), String::new());
+    for (number, line) in input {
+        let value = line.as_ref().ok().and_then(|line| {
+            text.extend([line, "\n"]);
+            serde_json::Deserializer::from_str(&text).into_iter::<IgnoredAny>().next()
+        });
+        opening.push((number, line));
+        match value {
+            Some(Err(why)) if why.is_eof() && opening.len() < OPENING_LINES => {}
+            Some(Err(why)) if !why.is_eof() => break,
+            Some(_) if opening.len() > 1 => bail!(
+                "the input begins with a JSON value of several lines, so no task was created\n\
+                 hint: to read an array or indented JSON, replace --lines with --file -"
+            ),
+            _ => break,
+        }
+    }
+    let first = text.trim_start().lines().next().unwrap_or_default();
+    let is_json = serde_json::from_str::<IgnoredAny>(first).is_ok();
+    if is_json && is_list_of_objects(first) {
+        output::note(
+            "warning: the first line is an array, which becomes one task; for a task per element, use --file -",
+        );
+    } else if !is_json && !first.starts_with(['{', '[']) && first.contains([',', ';', '\t']) {
+        output::note("hint: to read CSV or TSV, replace --lines with --file -");
+    }
+    Ok(opening)
 }

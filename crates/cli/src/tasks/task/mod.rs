@@ -4,6 +4,7 @@ mod attempts;
 mod change;
 mod cleanup;
 mod create;
+mod file;
 mod get;
 mod lease;
 mod lines;
@@ -23,6 +24,7 @@ use client::Repeat;
 use crate::exit::usage_error;
 use crate::headings::Headings;
 use crate::remote::tokens::Side;
+use crate::tasks::call::conclude;
 use crate::tasks::call::{call, call_as};
 use crate::tasks::dlq::RedriveArgs;
 use crate::tasks::task::change::{CancelArgs, CancelManyArgs, EditArgs, RedriveOneArgs, cancel_many, edit, redrive};
@@ -47,7 +49,7 @@ pub(crate) const HEADINGS: Headings = &[
 
 #[derive(Subcommand)]
 pub(crate) enum TaskCommand {
-    /// Create a task, or one task per line of standard input.
+    /// Create a task, or one task per record of a file or line of standard input.
     ///
     /// Without --idempotency-key, the command generates a key, so that a retry after a lost response creates no
     /// duplicate.
@@ -55,6 +57,7 @@ pub(crate) enum TaskCommand {
         codeq task create mail '{\"to\":\"ada@example.com\"}' --priority 5\n  \
         id=$(codeq task create mail '{}' --field id)\n  \
         codeq task create mail --wait < payload.json\n  \
+        codeq task create mail --file customers.csv --idempotency-key-column id\n  \
         codeq task create thumbnail --lines < payloads.ndjson")]
     Create(CreateArgs),
     /// Show a task with its result, and its attempts with their errors and logs.
@@ -144,6 +147,7 @@ pub(crate) enum TaskCommand {
 
 pub(crate) fn run(command: TaskCommand) -> ExitCode {
     match command {
+        TaskCommand::Create(args) if args.records.file.is_some() => conclude(file::create(&args)),
         TaskCommand::Create(args) => {
             let completed = Cell::new(args.wait.is_none());
             let created = call(&args.call.endpoint, |client| create(client, &args, &completed));

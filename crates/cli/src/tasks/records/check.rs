@@ -1,0 +1,126 @@
+//! Checks all records of a file before any task is sent, and shows the result of a dry run.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Seek};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use api::json::{DEPTH_MAX, is_too_deep};
+use serde_json::value::RawValue;
+
+use crate::output;
+use crate::output::progress::Progress;
+use crate::tasks::disk_set::DiskSet;
+use crate::tasks::records::Record;
+use crate::tasks::records::args::RecordArgs;
+use crate::tasks::records::fields::Columns;
+use crate::tasks::records::reader::Reader;
+use crate::tasks::records::spool::{Entry, Spool, SpoolWriter};
+
+/// Number of invalid records after which the check stops.
+const ERRORS_MAX: u64 = 20;
+
+/// Number of tasks that a dry run prints.
+const SHOWN_TASKS: usize = 5;
+
+/// Number of records between two updates of the progress.
+const PROGRESS_RECORDS: u64 = 5_000;
+
+/// The levels that a request adds around a payload.
+const ENVELOPE: &str = "[[[";
+
+const BAR_CELLS: u64 = 20;
+
+/// Reads the whole input and prints the invalid records. `accept` has the rules of the command, and can replace the
+/// JSON of an entry.
+pub(crate) fn check(
+    args: &RecordArgs,
+    mut columns: Columns<'_>,
+    mut accept: impl FnMut(&mut Entry) -> Result<(), String>,
+) -> anyhow::Result<Spool> {
+    let file = open(args.file.as_deref().expect("the command has --file"))?;
+    let size = file.metadata().ok().filter(|found| found.is_file()).map(|found| found.len());
+    let mut reader = Reader::new(&file, args)?;
+    if let Reader::Table(table) = &reader {
+        output::note(&format!("note: {}", table.description()));
+    }
+    let directory = std::env::temp_dir();
+    let (mut spool, mut keys, mut progress) = (SpoolWriter::new()?, DiskSet::new(&directory)?, Progress::new());
+    let (mut count, mut invalid) = (0, 0);
+    while let Some(Record { line, json }) = reader.next_record().context("no task was created")? {
+        count += 1;
+        let mut entry = json.and_then(|json| {
+            let mut entry = Entry { line, fields: columns.read(&json)?, json };
+            accept(&mut entry).map(|()| entry)
+        });
+        if let Some(key) = entry.as_ref().ok().and_then(|entry| entry.fields.idempotency_key.as_ref())
+            && !keys.insert(key)?
+        {
+            entry = Err(format!("an earlier record has the same idempotency key, {key:?}"));
+        }
+        match entry {
+            Ok(entry) => spool.push(&entry)?,
+            Err(why) => {
+                output::note(&format!("error: line {line}: {why}"));
+                invalid += 1;
+                ensure!(invalid < ERRORS_MAX, "no task was created: the check stopped after {invalid} invalid records");
+            }
+        }
+        if count % PROGRESS_RECORDS == 0 {
+            let bar = size.zip((&file).stream_position().ok()).map(|(size, read)| bar(read, size));
+            progress.show(&format!("checking records: {}{count}", bar.unwrap_or_default()));
+        }
+    }
+    ensure!(invalid == 0, "no task was created: {invalid} of {count} records are invalid");
+    columns.conclude(count).context("no task was created")?;
+    if count == 0 {
+        output::note("warning: the input has no records");
+    }
+    spool.finish(count)
+}
+
+fn open(name: &Path) -> anyhow::Result<File> {
+    if name != "-" {
+        ensure!(!name.is_dir(), "{} is a directory; --file takes one file", name.display());
+        return File::open(name).with_context(|| format!("cannot open {}", name.display()));
+    }
+    if io::stdin().is_terminal() {
+        bail!("standard input is a terminal; give --file the name of a file, or use a pipe");
+    }
+    Ok(io::stdin().as_fd().try_clone_to_owned().context("cannot read standard input")?.into())
+}
+
+/// Checks the size and the depth of a payload.
+pub(crate) fn check_payload(payload: &RawValue, args: &RecordArgs) -> Result<(), String> {
+    let (bytes, bytes_max) = (payload.get().len(), args.payload_bytes_max());
+    if bytes > bytes_max {
+        return Err(format!(
+            "the payload has {bytes} bytes, and the maximum is {bytes_max}; if the server accepts more, give \
+             --max-payload-bytes"
+        ));
+    }
+    if bytes > DEPTH_MAX && is_too_deep([ENVELOPE, payload.get()].concat().as_bytes()) {
+        return Err(format!("the payload is nested deeper than {} levels", DEPTH_MAX - ENVELOPE.len()));
+    }
+    Ok(())
+}
+
+/// Prints the first tasks, one in a line. `task` returns the JSON that the command would send.
+pub(crate) fn show_first(spool: Spool, task: impl Fn(&Entry) -> anyhow::Result<String>) -> anyhow::Result<()> {
+    let total = spool.total;
+    for entry in spool.take(SHOWN_TASKS) {
+        output::data(&task(&entry?)?.split('\n').map(str::trim_ascii).collect::<String>());
+    }
+    output::note(&format!(
+        "dry run: valid records {total}, shown {}; no task was created",
+        total.min(SHOWN_TASKS as u64)
+    ));
+    Ok(())
+}
+
+/// Draws a progress bar, with a space after it.
+pub(crate) fn bar(done: u64, total: u64) -> String {
+    let filled = (done * BAR_CELLS / total.max(1)).min(BAR_CELLS) as usize;
+    format!("[{:<width$}] ", "#".repeat(filled), width = BAR_CELLS as usize)
+}

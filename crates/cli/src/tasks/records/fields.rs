@@ -1,0 +1,128 @@
+//! Takes the keys and the start time of a task from its record, and checks them by the rules of the server.
+
+use api::v1::limits::TASK_KEY_BYTES_MAX;
+use client::NewTask;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::output;
+use crate::output::table::shortened;
+use crate::tasks::received::Members;
+use crate::tasks::records::args::RecordArgs;
+
+/// The server's limit for an idempotency key.
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 256;
+
+/// The fields that differ between the tasks of a file.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Fields {
+    pub(crate) idempotency_key: Option<String>,
+    ordering_key: Option<String>,
+    fairness_key: Option<String>,
+    pub(crate) run_at: Option<String>,
+}
+
+/// The columns that supply the fields, in the order of [`Fields`].
+pub(crate) struct Columns<'a> {
+    names: [Option<&'a str>; 4],
+    /// For each column, the number of records that have it, and of those with a value in it.
+    present: [u64; 4],
+    filled: [u64; 4],
+    /// The names in the first record, for the error about an absent column.
+    first_names: Option<Vec<String>>,
+}
+
+impl<'a> Columns<'a> {
+    pub(crate) fn new(args: &'a RecordArgs, idempotency_key: Option<&'a str>) -> Columns<'a> {
+        let [ordering, fairness, run_at] =
+            [&args.ordering_key_column, &args.fairness_key_column, &args.run_at_column].map(Option::as_deref);
+        let names = [idempotency_key, ordering, fairness, run_at];
+        Columns { names, present: [0; 4], filled: [0; 4], first_names: None }
+    }
+
+    pub(crate) fn are_given(&self) -> bool {
+        self.names.iter().any(Option::is_some)
+    }
+
+    pub(super) fn read(&mut self, record: &RawValue) -> Result<Fields, String> {
+        if !self.are_given() {
+            return Ok(Fields::default());
+        }
+        let members: Members =
+            serde_json::from_str(record.get()).map_err(|_| "the record is not an object, so it has no columns")?;
+        let names = self.first_names.get_or_insert_with(|| members.keys().cloned().collect());
+        let mut values = [const { None }; 4];
+        for (index, name) in self.names.iter().enumerate().filter_map(|(index, name)| Some((index, (*name)?))) {
+            self.present[index] += u64::from(members.contains_key(name));
+            values[index] = text(&members, name)?;
+            self.filled[index] += u64::from(values[index].is_some());
+        }
+        let [idempotency_key, ordering_key, fairness_key, run_at] = values;
+        match self.names[0].filter(|_| idempotency_key.is_none()) {
+            Some(name) if members.contains_key(name) => Err(format!("the idempotency key in {name:?} is empty")),
+            Some(name) => Err(format!("the record has no {name:?}; the first record has {names:?}")),
+            None => Fields { idempotency_key, ordering_key, fairness_key, run_at }.checked(),
+        }
+    }
+
+    /// Refuses a column that none of the `count` records has, and warns about empty cells.
+    pub(super) fn conclude(&self, count: u64) -> anyhow::Result<()> {
+        let Some(known) = &self.first_names else { return Ok(()) };
+        for ((name, present), filled) in self.names.iter().zip(self.present).zip(self.filled) {
+            let Some(name) = name else { continue };
+            anyhow::ensure!(present > 0, "no record has the column {name:?}; the first one has {known:?}");
+            if let empty @ 1.. = count - filled {
+                output::note(&format!("warning: {name:?} is empty in {empty} of {count} records"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Fields {
+    /// Checks the fields of a task in the JSON of the API.
+    pub(crate) fn check_task(task: &Members) -> Result<(), String> {
+        let (ordering_key, fairness_key) = (text(task, "orderingKey")?, text(task, "fairnessKey")?);
+        Fields { idempotency_key: None, ordering_key, fairness_key, run_at: text(task, "runAt")? }.checked().map(drop)
+    }
+
+    fn checked(self) -> Result<Fields, String> {
+        for (what, key, bytes_max) in [
+            ("idempotency", &self.idempotency_key, IDEMPOTENCY_KEY_BYTES_MAX),
+            ("ordering", &self.ordering_key, TASK_KEY_BYTES_MAX),
+            ("fairness", &self.fairness_key, TASK_KEY_BYTES_MAX),
+        ] {
+            if key.as_ref().is_some_and(|key| key.len() > bytes_max || key.contains(char::is_control)) {
+                return Err(format!("the {what} key must have at most {bytes_max} bytes and no control characters"));
+            }
+        }
+        match self.run_at.as_ref().filter(|time| api::time::parse(time).is_none()) {
+            Some(time) => Err(format!(
+                "{:?} is not an RFC 3339 time; write the date, the time and the offset, as in 2030-02-01T09:00:00+01:00",
+                shortened(time, 40)
+            )),
+            None => Ok(self),
+        }
+    }
+
+    pub(crate) fn add_to(&self, task: NewTask) -> NewTask {
+        let setters: [(_, fn(NewTask, &str) -> NewTask); 4] = [
+            (&self.idempotency_key, NewTask::idempotency_key),
+            (&self.ordering_key, NewTask::ordering_key),
+            (&self.fairness_key, NewTask::fairness_key),
+            (&self.run_at, NewTask::run_at_text),
+        ];
+        setters.into_iter().fold(task, |task, (value, set)| value.iter().fold(task, |task, value| set(task, value)))
+    }
+}
+
+/// Returns a string without surrounding white space, or a number as it is written. An empty member has no text.
+fn text(members: &Members, name: &str) -> Result<Option<String>, String> {
+    let Some(json) = members.get(name).map(|json| json.get()) else { return Ok(None) };
+    if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
+        return Ok(Some(json.into()));
+    }
+    let text: Option<String> =
+        serde_json::from_str(json).map_err(|_| format!("{name:?} must be a text or a number"))?;
+    Ok(text.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()))
+}

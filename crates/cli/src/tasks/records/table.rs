@@ -1,0 +1,115 @@
+//! Reads the rows of CSV or TSV as JSON objects whose members are the cells, as text.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, Chain};
+
+use anyhow::{bail, ensure};
+use csv::{ReaderBuilder, StringRecord};
+use serde::Serializer;
+use serde_json::value::RawValue;
+
+use crate::output;
+use crate::tasks::records::Record;
+use crate::tasks::records::layout::Layout;
+use crate::tasks::records::outliers::Outliers;
+use crate::tasks::records::quotes::CheckedRows;
+
+pub(super) struct Table<R> {
+    rows: csv::Reader<CheckedRows<Chain<R, &'static [u8]>>>,
+    layout: Layout,
+    /// The names of the columns, up to the last one that has a name.
+    names: Vec<String>,
+    cells: StringRecord,
+    /// Whether a space follows each delimiter of the header. That space is then no part of a cell.
+    is_spaced: bool,
+    outliers: Outliers,
+}
+
+impl<R: BufRead> Table<R> {
+    /// `columns` replaces the header unless it is empty.
+    pub(super) fn new(mut text: R, layout: Layout, columns: &[String]) -> anyhow::Result<Table<R>> {
+        let Layout { delimiter, first_line, has_header } = layout;
+        for _ in 1..first_line {
+            ensure!(text.skip_until(b'\n')? > 0, "the input has no line {first_line}; check --header-line");
+        }
+        // `next_row` counts back from the end of a line, so the last row needs one too.
+        let text = CheckedRows::new(text.chain(&b"\n"[..]), delimiter, first_line);
+        let rows = ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text);
+        let mut table = Table {
+            rows,
+            layout,
+            names: columns.to_vec(),
+            cells: StringRecord::new(),
+            is_spaced: false,
+            outliers: Outliers::default(),
+        };
+        if has_header {
+            ensure!(table.next_row()? == Some(first_line), "line {first_line} has no header; check --header-line");
+            table.is_spaced = table.cells.iter().skip(1).all(|name| name.starts_with(' '));
+            if columns.is_empty() {
+                table.names = table.cells.iter().map(|name| name.trim().to_owned()).collect();
+            }
+        }
+        while table.names.pop_if(|name| name.is_empty()).is_some() {}
+        let mut seen = BTreeSet::new();
+        if let Some(name) = table.names.iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
+            bail!("two columns have the name {name:?}; rename one, or give --header-line {first_line} and --columns");
+        }
+        Ok(table)
+    }
+
+    /// Says how the table is read.
+    pub(super) fn description(&self) -> String {
+        let Layout { first_line, has_header, .. } = self.layout;
+        let names: Vec<&String> = self.names.iter().filter(|name| !name.is_empty()).collect();
+        let header = if has_header { format!("the header is line {first_line}, and ") } else { String::new() };
+        format!("{header}the columns are {names:?}")
+    }
+
+    pub(super) fn next_record(&mut self) -> anyhow::Result<Option<Record>> {
+        let Some(line) = self.next_row()? else {
+            self.outliers.warnings(self.names.len()).for_each(|warning| output::note(&warning));
+            return Ok(None);
+        };
+        self.outliers.add(line, &self.cells);
+        Ok(Some(Record { line, json: self.object() }))
+    }
+
+    /// Reads the next row with content into `cells`, and returns its line.
+    fn next_row(&mut self) -> anyhow::Result<Option<u64>> {
+        while self.rows.read_record(&mut self.cells)? {
+            if self.cells.iter().any(|cell| !cell.trim().is_empty()) {
+                let lines = 1 + self.cells.as_slice().matches('\n').count() as u64;
+                return Ok(Some(self.layout.first_line - 1 + self.rows.position().line() - lines));
+            }
+        }
+        Ok(None)
+    }
+
+    fn object(&self) -> Result<Box<RawValue>, String> {
+        let (found, expected, delimiter) = (self.cells.len(), self.names.len(), char::from(self.layout.delimiter));
+        if found < expected {
+            return Err(format!(
+                "the row has {found} of {expected} cells; add the missing {delimiter:?}, or remove it"
+            ));
+        }
+        let is_named = |index: usize| self.names.get(index).is_some_and(|name| !name.is_empty());
+        if let Some(index) = (0..found).find(|index| !is_named(*index) && !self.cells[*index].trim().is_empty()) {
+            return Err(format!(
+                "cell {} is in a column without a name; put a cell that contains {delimiter:?} in quotes, or check \
+                 --delimiter and --header-line",
+                index + 1
+            ));
+        }
+        let cells = self.cells.iter().enumerate();
+        let cells =
+            cells.map(|(index, cell)| cell.strip_prefix(' ').filter(|_| self.is_spaced && index > 0).unwrap_or(cell));
+        let members = || self.names.iter().zip(cells.clone()).filter(|(name, _)| !name.is_empty());
+        if members().all(|(name, cell)| name == cell.trim_start_matches('\u{feff}').trim()) {
+            return Err("the row repeats the header; remove it".into());
+        }
+        let mut json = Vec::new();
+        serde_json::Serializer::new(&mut json).collect_map(members()).expect("texts are JSON");
+        Ok(serde_json::from_slice(&json).expect("the serializer writes JSON"))
+    }
+}

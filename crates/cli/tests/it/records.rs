@@ -1,0 +1,136 @@
+//! Files of records: `task create --file`, `batch add --file`, and the inputs that `--lines` and `import` recognise.
+
+use serde_json::{Value, json};
+
+use crate::task::MemoryServer;
+
+/// Runs the words of `line` with an input. Returns the exit status, and standard output followed by standard error.
+fn send(server: &MemoryServer, line: &str, input: impl Into<Vec<u8>>) -> (i32, String) {
+    let end = server.with_input(&line.split_whitespace().collect::<Vec<_>>(), input);
+    (end.status.code().expect("no signal ends it"), String::from_utf8_lossy(&[end.stdout, end.stderr].concat()).into())
+}
+
+#[track_caller]
+fn expect((status, output): (i32, String), expected_status: i32, parts: &[&str]) {
+    assert!(status == expected_status && parts.iter().all(|part| output.contains(part)), "{status}: {output}");
+}
+
+/// The tasks of a queue with their payloads, oldest first.
+fn tasks(server: &MemoryServer, queue: &str) -> Vec<Value> {
+    let path = format!("/v1/codeq/tasks?command={queue}&order=created&include=payload&limit=200");
+    let answer = crate::process::request(&server.url()["http://".len()..], &path, None, None).expect("it answers");
+    answer.json()["tasks"].as_array().expect("it is a list").clone()
+}
+
+/// Goal: no task exists before the whole file is valid, and a file with keys can be sent again.
+#[test]
+fn a_file_is_checked_first_and_can_be_sent_again() {
+    let server = MemoryServer::start(&[]);
+    let create = "task create mail --file - --idempotency-key-column id --run-at-column at --fairness-key-column name";
+    let file = "id;name;at\n007;Ada;\n008;Bob;2030-01-01T09:00:00+01:00\n";
+    let wrong = format!("{file};Cy;\n007;Di;\n9;Ed;tomorrow\n10;{};\n", "x".repeat(129));
+    let errors = ["line 4: the idempotency key", "line 5: an earlier", "line 6: \"tomorrow\"", "line 7: the fairness"];
+    expect(send(&server, create, wrong), 1, &errors);
+    expect(send(&server, &format!("{create} --expires-in 1s"), "id;name;at\n1;A;9999-01-01T00:00:00Z"), 1, &["expire"]);
+    expect(send(&server, &format!("{create} --ordering-key-column nme"), file), 1, &["no record has the column"]);
+    expect(send(&server, &format!("{create} --dry-run"), file), 0, &[r#""idempotencyKey":"007""#, "valid records 2"]);
+    for line in ["task create mail 1 --dry-run", "task create mail --lines --dry-run", "task create mail --dry-run"] {
+        expect(send(&server, line, ""), 2, &[]);
+    }
+    assert!(tasks(&server, "mail").is_empty());
+
+    let file = "id;name;at\n007;Ada;\n008;Bob;2020-01-01T09:00:00+01:00\n";
+    expect(send(&server, create, file), 0, &["created 2, existed 0"]);
+    expect(send(&server, create, format!("{file}9;Cy;\n")), 0, &["created 1, existed 2"]);
+    let corrected = format!("{}10;Di;\n", file.replace("Ada", "Ida"));
+    expect(send(&server, create, corrected), 1, &["line 2: ", "task edit", "created 1, existed 1, existed with other"]);
+    let tasks = tasks(&server, "mail");
+    assert_eq!((tasks.len(), &tasks[0]["fairnessKey"]), (4, &json!("Ada")));
+    assert_eq!(tasks[0]["payload"], json!({"id": "007", "name": "Ada", "at": ""}));
+    let unique = "task create unique --file - --idempotency-key-column id --idempotency-mode until-ended -o json";
+    expect(send(&server, unique, file), 0, &[r#""line":3"#, r#""existed":false"#]);
+    server.stop();
+}
+
+/// Goal: the check knows the limits of a payload.
+#[test]
+fn a_payload_beyond_a_limit_stops_the_whole_file() {
+    let server = MemoryServer::start(&[]);
+    let create = "task create small --file -";
+    expect(
+        send(&server, create, format!("[1,\n\"{}\"]", "x".repeat(1 << 20))),
+        1,
+        &["line 2: ", "--max-payload-bytes"],
+    );
+    expect(send(&server, create, format!("[1,{}{}]", "[".repeat(126), "]".repeat(126))), 1, &["nested"]);
+    server.line("queue policy set small --max-payload-bytes 10");
+    expect(send(&server, create, "[1,\n\"longer than ten\"]"), 1, &["line 2: ", "the policy of the queue allows 10"]);
+    assert!(tasks(&server, "small").is_empty());
+    server.stop();
+}
+
+/// Goal: tasks with one ordering key are created in the order of the input.
+#[test]
+fn an_ordering_key_keeps_the_order_of_the_input() {
+    let server = MemoryServer::start(&[]);
+    let input: String = (0..200).map(|number| format!("{{\"key\":\"k\",\"n\":{number}}}\n")).collect();
+    for (queue, flags) in [("lines", "--lines --ordering-key k"), ("file", "--file - --ordering-key-column key")] {
+        expect(send(&server, &format!("task create {queue} {flags}"), input.clone()), 0, &[]);
+        let numbers = tasks(&server, queue).into_iter().map(|task| task["payload"]["n"].as_u64());
+        assert!(numbers.eq((0..200).map(Some)), "{queue}");
+    }
+    server.stop();
+}
+
+/// Goal: `--lines` creates no task from a fragment, and still continues after an incomplete first line.
+#[test]
+fn lines_refuse_a_value_of_several_lines() {
+    let server = MemoryServer::start(&[]);
+    let create = "task create mail --lines";
+    for input in ["{\n \"tags\": [\n  \"x\",\n  \"y\"\n ]\n}\n", "[\n{\"a\":1},\n{\"a\":2}\n]\n", "{\"a\":\n1}\n2\n"] {
+        expect(send(&server, create, input), 1, &["no task was created", "--file -"]);
+    }
+    expect(send(&server, create, "id,name\n7,Ada\n"), 1, &["hint: to read CSV", "2 of 2 lines failed"]);
+    assert!(tasks(&server, "mail").is_empty());
+    expect(send(&server, create, "{\"a\":\n{\"a\":2}\n{\"a\":3}\n"), 1, &["1 of 3 lines failed"]);
+    expect(send(&server, create, "[{\"a\":1},{\"a\":2}]\n"), 0, &["warning: the first line is an array"]);
+    assert_eq!(tasks(&server, "mail").len(), 3);
+    server.stop();
+}
+
+/// Goal: a batch takes payloads or whole tasks from a file, and a key makes a repetition harmless.
+#[test]
+fn a_batch_takes_a_file() {
+    let server = MemoryServer::start(&[]);
+    let add = format!("batch add {} --file -", server.line(r#"batch create {"open":true} --field id"#).trim());
+    let file = "name,user\na.mp4,ada\nb.mp4,bob\nc.mp4,ada\n";
+    expect(send(&server, &add, file), 1, &["line 2: ", "give --queue"]);
+    let rows = format!("{add} --queue video --ordering-key-column user --part-size 2 --idempotency-key rows");
+    expect(send(&server, &rows, file), 0, &["added 3, existed 0"]);
+    expect(send(&server, &rows, file), 0, &["added 0, existed 3"]);
+    expect(send(&server, &add, "[{\"queue\": \"video\",\n\"payload\": 1}]"), 0, &["added 1"]);
+    let tasks = tasks(&server, "video");
+    assert_eq!((tasks.len(), &tasks[1]["orderingKey"]), (4, &json!("bob")));
+    server.stop();
+}
+
+/// Goal: the import reads the dashboard's file of dead letters, also in UTF-16, and keeps their order.
+#[test]
+fn the_import_reads_dead_letters_of_the_dashboard() {
+    let (source, target) = (MemoryServer::start(&[]), MemoryServer::start(&[]));
+    for payload in ["1", "\"Zoë\""] {
+        let id = source.create("mail", payload, &["--max-attempts", "1"]);
+        let token = source.json(&["task", "claim", "mail"])["leaseToken"].as_str().unwrap().to_owned();
+        source.line(&format!("task nack {id} --lease-token {token}"));
+    }
+    let file: String = tasks(&source, "mail").iter().rev().map(|task| format!("{task}\r\n")).collect();
+    let utf16: Vec<u8> = format!("\u{feff}{file}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    expect(send(&target, "import -", file.replace("DEAD", "FAILED")), 1, &["only dead letters"]);
+    expect(send(&target, "import -", utf16), 0, &["dead letters 2"]);
+    expect(send(&target, "import -", file), 0, &["tasks that existed: 2"]);
+    let imported: Vec<Value> =
+        tasks(&target, "mail").iter().map(|task| json!([task["state"], task["payload"]])).collect();
+    assert_eq!(imported, [json!(["DEAD", 1]), json!(["DEAD", "Zoë"])]);
+    source.stop();
+    target.stop();
+}
