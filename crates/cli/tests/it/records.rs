@@ -52,6 +52,16 @@ fn a_file_is_checked_first_and_can_be_sent_again() {
     server.stop();
 }
 
+/// Goal: a guessed encoding and a row that is probably no record are named.
+#[test]
+fn a_doubt_gets_a_warning() {
+    let server = MemoryServer::start(&[]);
+    let file = &b"name;due\nZo\xeb;1\nBob;2\nTotal;3\n"[..];
+    let warnings = ["Windows-1252, line 2 has the character ë", "line 4 looks like a total", "Zoë"];
+    expect(send(&server, "task create mail --file - --dry-run", file), 0, &warnings);
+    server.stop();
+}
+
 /// Goal: the check knows the limits of a payload.
 #[test]
 fn a_payload_beyond_a_limit_stops_the_whole_file() {
@@ -106,9 +116,9 @@ fn a_batch_takes_a_file() {
     let file = "name,user\na.mp4,ada\nb.mp4,bob\nc.mp4,ada\n";
     expect(send(&server, &add, file), 1, &["line 2: ", "give --queue"]);
     let rows = format!("{add} --queue video --ordering-key-column user --part-size 2 --idempotency-key rows");
-    expect(send(&server, &rows, file), 0, &["added 3, existed 0"]);
-    expect(send(&server, &rows, file), 0, &["added 0, existed 3"]);
-    expect(send(&server, &add, "[{\"queue\": \"video\",\n\"payload\": 1}]"), 0, &["added 1"]);
+    expect(send(&server, &rows, file), 0, &["sent 3; the batch had 0, and now has 3"]);
+    expect(send(&server, &rows, file), 0, &["sent 3; the batch had 3, and now has 3"]);
+    expect(send(&server, &add, "[{\"queue\": \"video\",\n\"payload\": 1}]"), 0, &["now has 4"]);
     let tasks = tasks(&server, "video");
     assert_eq!((tasks.len(), &tasks[1]["orderingKey"]), (4, &json!("bob")));
     server.stop();

@@ -6,14 +6,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::hooks::Hooks;
-use crate::producer::order::{Order, Turn};
+use crate::producer::order::{Order, Outcome, QueuedTask};
 use crate::routes::create::batch_length;
-use crate::streams::{MESSAGE_BATCH_MAX, Receipt};
+use crate::streams::MESSAGE_BATCH_MAX;
 use crate::task::{Created, NewTask};
 
 /// Limit for the payloads of tasks in flight, in KiB. Each task counts as at least 1 KiB.
@@ -57,31 +57,6 @@ pub struct Producer {
     order: Arc<Order>,
     room: Arc<Semaphore>,
     hooks: Hooks,
-}
-
-/// What a ticket receives.
-type Outcome = Result<Box<(Receipt, NewTask)>, Error>;
-
-#[derive(Debug)]
-struct QueuedTask {
-    task: NewTask,
-    ticket: oneshot::Sender<Outcome>,
-    permit: OwnedSemaphorePermit,
-    /// Only while a task with an ordering key is in flight.
-    turn: Option<Box<Turn>>,
-}
-
-impl QueuedTask {
-    fn conclude(self, hooks: &Hooks, result: Result<Receipt, Error>) {
-        let QueuedTask { task, ticket, permit, turn } = self;
-        if let Some(turn) = turn {
-            turn.end(&result);
-        }
-        let result = hooks.after_receipt(&task, result);
-        // The send fails if the caller dropped the ticket.
-        let _ = ticket.send(result.map(|receipt| Box::new((receipt, task))));
-        drop(permit);
-    }
 }
 
 /// Resolves to the result of creating one task. The producer creates the task even if the ticket is dropped.

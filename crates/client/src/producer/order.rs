@@ -7,16 +7,41 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use crate::error::Error;
 use crate::hooks::Hooks;
 use crate::lock::lock;
-use crate::producer::QueuedTask;
+use crate::streams::Receipt;
 use crate::task::NewTask;
 
 /// A queue and an ordering key.
 type Key = (String, String);
+
+/// What a ticket receives.
+pub(super) type Outcome = Result<Box<(Receipt, NewTask)>, Error>;
+
+#[derive(Debug)]
+pub(super) struct QueuedTask {
+    pub(super) task: NewTask,
+    pub(super) ticket: oneshot::Sender<Outcome>,
+    pub(super) permit: OwnedSemaphorePermit,
+    /// Only while a task with an ordering key is in flight.
+    pub(super) turn: Option<Box<Turn>>,
+}
+
+impl QueuedTask {
+    pub(super) fn conclude(self, hooks: &Hooks, result: Result<Receipt, Error>) {
+        let QueuedTask { task, ticket, permit, turn } = self;
+        if let Some(turn) = turn {
+            turn.end(&result);
+        }
+        let result = hooks.after_receipt(&task, result);
+        // The send fails if the caller dropped the ticket.
+        let _ = ticket.send(result.map(|receipt| Box::new((receipt, task))));
+        drop(permit);
+    }
+}
 
 /// The entrance to the tasks that a producer can send.
 #[derive(Debug)]
@@ -61,7 +86,7 @@ impl Order {
 
 impl Turn {
     /// Ends the turn. Later tasks follow one that exists or is invalid, but not one that the caller may send again.
-    pub(super) fn end<T>(mut self, result: &Result<T, Error>) {
+    fn end<T>(mut self, result: &Result<T, Error>) {
         self.is_settled = !matches!(result, Err(Error::Unavailable(_) | Error::Unknown(_)));
     }
 }

@@ -103,16 +103,16 @@ pub(super) async fn add_lines(client: Client, args: &AddArgs) -> Result<(), Comm
     get(client, &args.target).await
 }
 
-/// Adds `total` tasks in as many requests as they need. Returns how many of them an earlier command has added.
+/// Adds `total` tasks in as many requests as they need.
 pub(super) async fn add_parts<'a>(
     client: &Client,
     args: &AddArgs,
     mut lines: impl Iterator<Item = anyhow::Result<Line<'a>>>,
     total: u64,
-) -> Result<u64, CommandError> {
+) -> Result<(), CommandError> {
     let (target, part_size) = (&args.target, args.part_size.unwrap_or(PART_LINES).into());
     let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
-    let (mut sent, mut existed, mut warned) = (0, 0, BTreeSet::new());
+    let (mut sent, mut warned) = (0, BTreeSet::new());
     let mut progress = Progress::new();
     let _notice = Notice::new(format!(
         "the batch may have a part of the tasks; to continue, repeat the command with --idempotency-key {key}"
@@ -145,9 +145,8 @@ pub(super) async fn add_parts<'a>(
             }
         }
         sent += part.len() as u64;
-        existed += if answer.is_replayed { part.len() as u64 } else { 0 };
     }
-    Ok(existed)
+    Ok(())
 }
 
 fn read_lines<'a>(text: &'a str, queues: &mut Queues) -> anyhow::Result<Vec<Line<'a>>> {

@@ -1,7 +1,10 @@
 //! `codeq batch add --file`: checks a file of records, and then adds a task for each.
 
+use std::collections::BTreeMap;
+
 use anyhow::anyhow;
-use client::NewTask;
+use client::{AnyRequest, Client, Error, NewTask};
+use serde::Deserialize;
 use serde_json::value::to_raw_value;
 
 use crate::output;
@@ -9,6 +12,7 @@ use crate::remote::tokens::Side;
 use crate::tasks::batch::add::{AddArgs, Line, add_parts};
 use crate::tasks::batch::definition::Queues;
 use crate::tasks::batch::show::get;
+use crate::tasks::batch::target::BatchArgs;
 use crate::tasks::call::CommandError;
 use crate::tasks::received::Members;
 use crate::tasks::records::args::RecordArgs;
@@ -17,7 +21,7 @@ use crate::tasks::records::fields::{Columns, Fields};
 use crate::tasks::records::spool::Entry;
 
 /// The server's limit for the tasks of a batch.
-const BATCH_TASKS_MAX: u64 = 1_000_000;
+const BATCH_SIZE_MAX: u64 = 1_000_000;
 
 pub(super) async fn add_file(args: &AddArgs) -> Result<(), CommandError> {
     let (records, mut queues) = (&args.records, Queues::default());
@@ -33,9 +37,9 @@ pub(super) async fn add_file(args: &AddArgs) -> Result<(), CommandError> {
         queues.read_task(&mut entry.json);
         Ok(())
     })?;
-    if spool.total > BATCH_TASKS_MAX {
+    if spool.total > BATCH_SIZE_MAX {
         return Err(
-            anyhow!("the file has {} records, and a batch has at most {BATCH_TASKS_MAX} tasks", spool.total).into()
+            anyhow!("the file has {} records, and a batch has at most {BATCH_SIZE_MAX} tasks", spool.total).into()
         );
     }
     if records.dry_run {
@@ -45,9 +49,20 @@ pub(super) async fn add_file(args: &AddArgs) -> Result<(), CommandError> {
     queues.check_spelling(&client).await;
     let total = spool.total;
     let line = |entry: Entry| Line { number: entry.line, json: entry.json.get().to_owned().into() };
-    let existed = add_parts(&client, args, spool.map(|entry| entry.map(line)), total).await?;
-    output::note(&format!("tasks: added {}, existed {existed}", total - existed));
+    let before = task_count(&client, &args.target).await?;
+    add_parts(&client, args, spool.map(|entry| entry.map(line)), total).await?;
+    let after = task_count(&client, &args.target).await?;
+    output::note(&format!("tasks: sent {total}; the batch had {before}, and now has {after}"));
     get(client, &args.target).await
+}
+
+/// Counts the tasks of the batch, because the response to a repeated part does not say that it had no effect.
+async fn task_count(client: &Client, target: &BatchArgs) -> Result<u64, Error> {
+    #[derive(Deserialize)]
+    struct Batch {
+        counts: BTreeMap<String, u64>,
+    }
+    Ok(client.send(AnyRequest::get(&target.path(""))).await?.json::<Batch>()?.counts.values().sum())
 }
 
 /// Replaces a payload with its task.

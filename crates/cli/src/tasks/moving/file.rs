@@ -221,7 +221,7 @@ impl Writer {
 /// Returns the numbered lines of a file, except blank ones.
 pub(super) fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = (u64, std::io::Result<String>)>> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
-    let lines = (1_u64..).zip(Text::new(file, Unmarked::Utf8)?.lines());
+    let lines = (1_u64..).zip(Text::new(file, Unmarked::Utf8, output::note)?.lines());
     Ok(lines.filter(|(_, text)| !text.as_ref().is_ok_and(|text| text.trim().is_empty())))
 }
 

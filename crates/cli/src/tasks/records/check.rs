@@ -41,7 +41,7 @@ pub(crate) fn check(
 ) -> anyhow::Result<Spool> {
     let file = open(args.file.as_deref().expect("the command has --file"))?;
     let size = file.metadata().ok().filter(|found| found.is_file()).map(|found| found.len());
-    let mut reader = Reader::new(&file, args)?;
+    let mut reader = Reader::new(&file, args, output::note)?;
     if let Reader::Table(table) = &reader {
         output::note(&format!("note: {}", table.description()));
     }
@@ -71,6 +71,9 @@ pub(crate) fn check(
             let bar = size.zip((&file).stream_position().ok()).map(|(size, read)| bar(read, size));
             progress.show(&format!("checking records: {}{count}", bar.unwrap_or_default()));
         }
+    }
+    if let Reader::Table(table) = &reader {
+        table.warnings().for_each(|warning| output::note(&warning));
     }
     ensure!(invalid == 0, "no task was created: {invalid} of {count} records are invalid");
     columns.conclude(count).context("no task was created")?;

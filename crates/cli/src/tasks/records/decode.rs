@@ -7,7 +7,6 @@ use std::io::{self, BufRead, Read};
 use anyhow::{Context, bail};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-use crate::output;
 use crate::pipes::refuse_wrapped;
 
 const CHUNK_BYTES: usize = 32 << 10;
@@ -43,6 +42,7 @@ pub(crate) enum Unmarked {
 pub(crate) struct Text<R> {
     source: R,
     unmarked: Unmarked,
+    warn: fn(&str),
     /// `None` while all bytes were ASCII.
     decoder: Option<Decoder>,
     /// Bytes that are read but not decoded.
@@ -56,7 +56,8 @@ pub(crate) struct Text<R> {
 }
 
 impl<R: Read> Text<R> {
-    pub(crate) fn new(mut source: R, unmarked: Unmarked) -> anyhow::Result<Text<R>> {
+    /// `warn` receives the warning that the encoding is a guess.
+    pub(crate) fn new(mut source: R, unmarked: Unmarked, warn: fn(&str)) -> anyhow::Result<Text<R>> {
         let mut bytes = Vec::new();
         source.by_ref().take(32).read_to_end(&mut bytes).context("cannot read the input")?;
         refuse_wrapped(&bytes)?;
@@ -72,7 +73,18 @@ impl<R: Read> Text<R> {
             (None, Unmarked::Detect, _) => None,
         };
         let (decoder, text) = (encoding.map(Encoding::new_decoder_with_bom_removal), Vec::new());
-        Ok(Text { source, unmarked, decoder, bytes, text, consumed: 0, line: 1, after_return: false, has_ended: false })
+        Ok(Text {
+            source,
+            unmarked,
+            warn,
+            decoder,
+            bytes,
+            text,
+            consumed: 0,
+            line: 1,
+            after_return: false,
+            has_ended: false,
+        })
     }
 
     /// Replaces `text` with the next part.
@@ -92,7 +104,7 @@ impl<R: Read> Text<R> {
             self.decoder = Some(if is_utf8 { UTF_8 } else { WINDOWS_1252 }.new_decoder_without_bom_handling());
             if !is_utf8 && doubt_of_windows_1252(&bytes).is_none() {
                 let sample = WINDOWS_1252.decode_without_bom_handling(&bytes[..1]).0;
-                output::note(&format!(
+                (self.warn)(&format!(
                     "warning: the input is not UTF-8; read as Windows-1252, line {} has the character {sample}. If \
                      that is wrong, name the encoding with --encoding",
                     self.line

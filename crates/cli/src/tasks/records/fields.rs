@@ -98,7 +98,7 @@ impl Fields {
         }
         match self.run_at.as_ref().filter(|time| api::time::parse(time).is_none()) {
             Some(time) => Err(format!(
-                "{:?} is not an RFC 3339 time; write the date, the time and the offset, as in 2030-02-01T09:00:00+01:00",
+                "{:?} is not an RFC 3339 time; write a date, a time and an offset, as in 2030-02-01T09:00:00+01:00",
                 shortened(time, 40)
             )),
             None => Ok(self),

@@ -21,8 +21,8 @@ pub(super) enum Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(source: impl Read + 'a, args: &RecordArgs) -> anyhow::Result<Reader<'a>> {
-        let mut text = Text::new(source, args.encoding.map_or(Unmarked::Detect, Unmarked::Given))?;
+    pub(super) fn new(source: impl Read + 'a, args: &RecordArgs, warn: fn(&str)) -> anyhow::Result<Reader<'a>> {
+        let mut text = Text::new(source, args.encoding.map_or(Unmarked::Detect, Unmarked::Given), warn)?;
         let mut bytes = Vec::new();
         text.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut bytes)?;
         let head = String::from_utf8_lossy(&bytes).into_owned();

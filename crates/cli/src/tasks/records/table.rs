@@ -8,7 +8,6 @@ use csv::{ReaderBuilder, StringRecord};
 use serde::Serializer;
 use serde_json::value::RawValue;
 
-use crate::output;
 use crate::tasks::records::Record;
 use crate::tasks::records::layout::Layout;
 use crate::tasks::records::outliers::Outliers;
@@ -66,11 +65,13 @@ impl<R: BufRead> Table<R> {
         format!("{header}the columns are {names:?}")
     }
 
+    /// Names the rows that are probably no records. Call it after the last row.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.outliers.warnings(self.names.len())
+    }
+
     pub(super) fn next_record(&mut self) -> anyhow::Result<Option<Record>> {
-        let Some(line) = self.next_row()? else {
-            self.outliers.warnings(self.names.len()).for_each(|warning| output::note(&warning));
-            return Ok(None);
-        };
+        let Some(line) = self.next_row()? else { return Ok(None) };
         self.outliers.add(line, &self.cells);
         Ok(Some(Record { line, json: self.object() }))
     }

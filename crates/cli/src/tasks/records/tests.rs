@@ -10,7 +10,7 @@ use crate::tasks::records::reader::Reader;
 
 /// Returns the line and the JSON of each record, or the first error.
 fn read(input: impl std::io::Read, args: &RecordArgs) -> Result<Vec<(u64, String)>, String> {
-    let mut reader = Reader::new(input, args).map_err(|why| format!("{why:#}"))?;
+    let mut reader = Reader::new(input, args, |_| {}).map_err(|why| format!("{why:#}"))?;
     let mut records = Vec::new();
     while let Some(record) = reader.next_record().map_err(|why| format!("{why:#}"))? {
         records.push((record.line, record.json.map_err(|why| format!("line {}: {why}", record.line))?.get().into()));

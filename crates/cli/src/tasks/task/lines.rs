@@ -76,10 +76,12 @@ pub(crate) async fn create(
                 Some(Line { number, payload }) => {
                     all += 1;
                     match payload.and_then(|payload| task(&payload).map_err(|why| why.to_string())) {
-                        Ok(task) if std::mem::take(&mut is_first) => match create_first(&client, task, &client::idempotency_key()).await {
-                            Ok((id, _)) => print_id(&id, format),
-                            Err(why) => refuse(number, &wording::of_error(&why)),
-                        },
+                        Ok(task) if std::mem::take(&mut is_first) => {
+                            match create_first(&client, task, &client::idempotency_key()).await {
+                                Ok((id, _)) => print_id(&id, format),
+                                Err(why) => refuse(number, &wording::of_error(&why)),
+                            }
+                        }
                         Ok(task) => waiting.push_back((number, producer.send(task).await)),
                         Err(why) => refuse(number, &why),
                     }
