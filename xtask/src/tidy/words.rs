@@ -77,7 +77,7 @@ const FILES: Ban = Ban {
         ("crates/cli/*/input.rs", "the definition of a batch can be in a file"),
         ("crates/cli/*/moving/", "tasks are exported to a file, and imported from it"),
         ("crates/cli/*/records/", "tasks are read from a file of records, and wait in a temporary file"),
-        ("crates/cli/src/tasks/disk_set.rs", "exports and files of records have more keys than fit into memory"),
+        ("crates/cli/*/disk_set.rs", "exports and files of records have more keys than fit into memory"),
         ("crates/cli/*/pipes.rs", "standard input is copied to a temporary file"),
         ("crates/cli/*/snapshot_stream.rs", "standard output takes the place of a file"),
         ("crates/cli/*/serve/owner.rs", "it opens no file, and only asks who owns them"),

@@ -16,7 +16,9 @@ use crate::tasks::received::ReceivedTask;
 /// Returns the dead letters as the file of an export, oldest first, or `None` if the file does not begin with a task.
 pub(super) fn convert(path: &Path) -> anyhow::Result<Option<InputFile>> {
     let mut lines = file::lines(path)?.peekable();
-    if !matches!(lines.peek(), Some((_, Ok(text))) if serde_json::from_str::<ReceivedTask>(text).is_ok()) {
+    let is_task =
+        |text: &str| serde_json::from_str::<ReceivedTask>(text).is_ok_and(|line| !line.task().state.is_empty());
+    if !matches!(lines.peek(), Some((_, Ok(text))) if is_task(text)) {
         return Ok(None);
     }
     let (mut spool, mut length) = (tempfile::tempfile().context("cannot create a temporary file")?, 0);
@@ -27,6 +29,7 @@ pub(super) fn convert(path: &Path) -> anyhow::Result<Option<InputFile>> {
         let place = || format!("line {number} of {}", path.display());
         let source: ReceivedTask = serde_json::from_str(&text?).with_context(|| format!("{} is no task", place()))?;
         let task = source.task();
+        ensure!(!task.state.is_empty(), "{} is no task", place());
         ensure!(task.state == "DEAD", "{} is a task in state {}; only dead letters are imported", place(), task.state);
         for loss in obstacles(&source) {
             *losses.entry(loss).or_default() += 1;
