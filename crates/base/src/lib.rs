@@ -1,11 +1,13 @@
 //! Types that all other crates use: ids, time, seeded randomness, checksums, limits, the byte codec, the rows of a
-//! checkpoint, the parser for text files that users save, and the interface between a state machine and its replica.
+//! checkpoint, the parser for text files that users save, the removal of colour codes, and the interface between a
+//! state machine and its replica.
 //!
 //! This crate does not depend on tasks, logs or sockets. It reads no clock: time is an argument.
 
 pub mod channel;
 pub mod checksum;
 pub mod codec;
+pub mod colour;
 pub mod ids;
 pub mod limits;
 pub mod log;

@@ -1,8 +1,11 @@
 //! The filter of a task list.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+
+use base::colour::plain;
 
 use crate::format::tables::{LIVE, table_of};
 use crate::format::version::{ALWAYS, Version};
@@ -52,7 +55,7 @@ pub struct Filter {
     pub run_at: Option<RangeInclusive<u64>>,
     /// The idempotency key.
     pub idempotency_key: Option<Arc<str>>,
-    /// A substring of the error, in lower case.
+    /// A substring of the error, with or without its colour codes, in lower case.
     pub error_part: Option<Arc<str>>,
     /// The fingerprint of the error's group or variant.
     pub fingerprint: Option<u64>,
@@ -151,7 +154,7 @@ impl Filter {
             && self.schedule.as_ref().is_none_or(|name| task.schedule() == Some(&**name))
             && self.batch.as_ref().is_none_or(|id| task.is_in_batch(id))
             && self.idempotency_key.as_ref().is_none_or(|key| **key == *task.idempotency_key)
-            && self.error_part.as_ref().is_none_or(|part| contains(task.error, part))
+            && self.error_part.as_ref().is_none_or(|part| error_contains(task.error, part))
             && self.dead_letter_topic.as_ref().is_none_or(|label| task.label() == Some(&**label))
             && self.has_turn.is_none_or(|has_turn| has_turn == task.has_turn)
             && self.labels.iter().all(|(name, value)| task.labelled(name) == Some(&**value))
@@ -160,6 +163,10 @@ impl Filter {
                 fingerprint::selects(wanted, task.command, task.error, details)
             })
     }
+}
+
+fn error_contains(error: &str, part: &str) -> bool {
+    contains(error, part) || matches!(plain(error), Cow::Owned(plain) if contains(&plain, part))
 }
 
 fn holds(range: &Option<RangeInclusive<u64>>, value: Option<u64>) -> bool {

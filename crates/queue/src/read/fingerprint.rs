@@ -4,12 +4,17 @@
 //! Errors of a queue are in one *group* if they have the same type, the same innermost frames, and messages that differ
 //! only in values. The message counts also if there is a frame, so that one title describes every task that a purge of
 //! the group deletes. Each message of a group is a *variant*.
+//!
+//! A released fingerprint always selects the same errors. An error with colour codes therefore has two pairs: that of
+//! version 0.5, which reads the codes as text, and that of its plain text, which has a mark of its own.
 
+use std::borrow::Cow;
 use std::hash::Hasher;
 
+use base::colour::plain;
 use siphasher::sip::SipHasher24;
 
-use crate::format::version::{ALWAYS, V0_5, Version};
+use crate::format::version::{ALWAYS, V0_5, V0_6, Version};
 use crate::read::coarse_fingerprint;
 use crate::read::frames::{Frame, innermost};
 use crate::read::message::pieces;
@@ -19,24 +24,53 @@ use crate::types::failure::ErrorDetails;
 /// The last 16 bits of each fingerprint that version 0.4 does not know. The API allows no longer fingerprints.
 const MARK: u16 = 0x0005;
 
+/// Replaces [`MARK`] for the plain text of an error with colour codes.
+const COLOURED_MARK: u16 = 0x0006;
+
 /// Number of lines at the end of a program's output that count as its message.
 const OUTPUT_LINES: usize = 3;
 
 /// Returns the first version that can select tasks by `fingerprint`.
 pub(super) fn since(fingerprint: u64) -> Version {
-    if fingerprint as u16 == MARK { V0_5 } else { ALWAYS }
+    match fingerprint as u16 {
+        MARK => V0_5,
+        COLOURED_MARK => V0_6,
+        _ => ALWAYS,
+    }
 }
 
 /// Returns whether `fingerprint` is that of the error's group, of its variant, or of its group in version 0.4.
 pub(super) fn selects(fingerprint: u64, command: &str, message: &str, details: ErrorDetails<'_>) -> bool {
-    if since(fingerprint) != ALWAYS {
-        let error = Classified::new(command, message, details);
-        if fingerprint == error.group || fingerprint == error.variant {
-            return true;
-        }
+    let is_of = |error: Classified<'_>| fingerprint == error.group || fingerprint == error.variant;
+    let is_selected = match fingerprint as u16 {
+        MARK => is_of(Classified::new(command, message, details)),
+        COLOURED_MARK => Coloured::new(message, details).is_some_and(|error| is_of(error.classified(command))),
+        _ => false,
+    };
+    // This one can have a mark by chance.
+    is_selected || fingerprint == coarse_fingerprint::fingerprint(command, details.kind, message)
+}
+
+/// The plain text of an error that has colour codes.
+pub(super) struct Coloured<'a> {
+    kind: Cow<'a, str>,
+    message: Cow<'a, str>,
+    stack: Cow<'a, str>,
+}
+
+impl<'a> Coloured<'a> {
+    /// Returns `None` if the error has no colour codes.
+    pub(super) fn new(message: &'a str, details: ErrorDetails<'a>) -> Option<Coloured<'a>> {
+        let [kind, message, stack] = [details.kind, message, details.stack].map(plain);
+        let has_codes = [&kind, &message, &stack].iter().any(|text| matches!(text, Cow::Owned(_)));
+        has_codes.then_some(Coloured { kind, message, stack })
     }
-    // This one can have the mark by chance.
-    fingerprint == coarse_fingerprint::fingerprint(command, details.kind, message)
+
+    pub(super) fn classified(&self, command: &str) -> Classified<'_> {
+        let error = Classified::new(command, &self.message, ErrorDetails { kind: &self.kind, stack: &self.stack });
+        let remarked = |fingerprint: u64| (fingerprint & !u64::from(u16::MAX)) | u64::from(COLOURED_MARK);
+        Classified { group: remarked(error.group), variant: remarked(error.variant), ..error }
+    }
 }
 
 /// An error with its fingerprints.
@@ -132,6 +166,18 @@ mod tests {
             assert_eq!(of(200, end), of(5, end));
             assert_ne!(of(200, end), of(200, &end.replace("card", "stock")));
         }
+    }
+
+    /// Goal: colour codes neither join nor split groups, and the fingerprints of version 0.5 select what they did.
+    #[test]
+    fn coloured_errors_are_grouped_by_their_plain_text() {
+        let details = ErrorDetails::default();
+        let messages = ["\x1b[31mTimeout\x1b[0m", "\x1b[1;33mTimeout\x1b[m", "\x1b[31mRefused\x1b[0m", "Timeout"];
+        let selected = |fingerprint: u64| messages.map(|message| selects(fingerprint, "pay", message, details));
+        let group = Coloured::new(messages[0], details).unwrap().classified("pay").group;
+        assert_eq!((selected(group), since(group)), ([true, true, false, false], V0_6));
+        let released = |index: usize| selected(Classified::new("pay", messages[index], details).group);
+        assert_eq!([0, 3].map(released), [[true, false, true, false], [false, false, false, true]]);
     }
 
     #[test]

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use base::rows::RowView;
 use base::{ScheduleTime, ShardId};
 
+use crate::format::version::{NEWEST, V0_5, V0_6, Version};
 use crate::read::checkpoint::Unlisted;
 use crate::read::coarse_fingerprint;
 use crate::read::filter::Filter;
-use crate::read::fingerprint::Classified;
+use crate::read::fingerprint::{Classified, Coloured};
 use crate::read::listing::{Listing, Reached};
 use crate::read::order::{Order, Search};
 use crate::types::id::TaskId;
@@ -55,7 +56,7 @@ pub struct Grouping {
     listing: Listing,
     groups: BTreeMap<(u64, Arc<str>), Group>,
     is_partial: bool,
-    is_coarse: bool,
+    version: Version,
 }
 
 impl Grouping {
@@ -64,12 +65,12 @@ impl Grouping {
         let order = Order::Finished { descending: true };
         let search = Search { filter, order, limit: PAGE, with_payload: false, with_result: false };
         let listing = Listing::new(search, BTreeMap::new());
-        Grouping { listing, groups: BTreeMap::new(), is_partial: false, is_coarse: false }
+        Grouping { listing, groups: BTreeMap::new(), is_partial: false, version: NEWEST }
     }
 
-    /// Groups the tasks by the fingerprints of version 0.4.
-    pub fn coarse(filter: Filter) -> Grouping {
-        Grouping { is_coarse: true, ..Grouping::new(filter) }
+    /// Groups the tasks by the fingerprints that `version` knows.
+    pub fn for_version(filter: Filter, version: Version) -> Grouping {
+        Grouping { version, ..Grouping::new(filter) }
     }
 
     /// Reads tasks until all are read or `has_time` returns false.
@@ -99,7 +100,11 @@ impl Grouping {
     fn add(&mut self, task: &TaskView) {
         let at = task.finished_at.unwrap_or_default();
         let details = task.error_details();
-        let error = (!self.is_coarse).then(|| Classified::new(&task.command, &task.error, details));
+        let coloured = Coloured::new(&task.error, details).filter(|_| self.version >= V0_6);
+        let error = match &coloured {
+            Some(error) => Some(error.classified(&task.command)),
+            None => (self.version >= V0_5).then(|| Classified::new(&task.command, &task.error, details)),
+        };
         let fingerprint = match &error {
             Some(error) => error.group,
             None => coarse_fingerprint::fingerprint(&task.command, details.kind, &task.error),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::{Deserialize, Deserializer, Visitor};
 use serde_json::value::RawValue;
 
 use crate::read::text::contains;
@@ -49,14 +50,33 @@ impl PayloadFilter {
 /// Returns whether a name or a string of a JSON text contains `part`.
 fn is_in_a_string(mut json: &str, part: &str) -> bool {
     while let Some(quote) = json.find('"') {
-        let mut strings = serde_json::Deserializer::from_str(&json[quote..]).into_iter::<String>();
-        let Some(Ok(text)) = strings.next() else { return false };
+        let mut strings = serde_json::Deserializer::from_str(&json[quote..]).into_iter::<LossyString>();
+        let Some(Ok(LossyString(text))) = strings.next() else { return false };
         if contains(&text, part) {
             return true;
         }
         json = &json[quote + strings.byte_offset()..];
     }
     false
+}
+
+/// A JSON string that may contain lone surrogates, as a text does that was cut inside an emoji.
+struct LossyString(String);
+
+impl<'de> Deserialize<'de> for LossyString {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<LossyString, D::Error> {
+        struct Bytes;
+        impl Visitor<'_> for Bytes {
+            type Value = LossyString;
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("a string")
+            }
+            fn visit_bytes<E>(self, bytes: &[u8]) -> Result<LossyString, E> {
+                Ok(LossyString(String::from_utf8_lossy(bytes).into_owned()))
+            }
+        }
+        deserializer.deserialize_bytes(Bytes)
+    }
 }
 
 fn has_value(json: &str, path: &[Box<str>], value: &str, depth: usize) -> bool {
@@ -91,6 +111,14 @@ mod tests {
         {
             let filter = PayloadFilter { part: Some(part.into()), fields: Vec::new() };
             assert_eq!(filter.matches(ORDER.as_bytes()), is_found, "{part}");
+        }
+    }
+
+    #[test]
+    fn a_lone_surrogate_hides_no_text() {
+        let payload = br#"["\u0421\u0447\u0451\u0442 \ud83d", "\ud83e\udd80 \u00fc"]"#;
+        for part in ["счёт", "🦀 ü"] {
+            assert!(PayloadFilter { part: Some(part.into()), fields: Vec::new() }.matches(payload), "{part}");
         }
     }
 

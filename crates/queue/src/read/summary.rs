@@ -2,8 +2,18 @@
 
 use std::borrow::Cow;
 
-/// Returns one line for a list: the type, unless the message repeats it, and the [`headline`] of the message.
+use base::colour::plain;
+
+/// Returns one line for a list, without colour codes: the type, unless the message repeats it, and the [`headline`] of
+/// the message.
 pub fn summary<'a>(kind: &str, message: &'a str) -> Cow<'a, str> {
+    match plain(message) {
+        Cow::Borrowed(message) => summary_of_plain(&plain(kind), message),
+        Cow::Owned(message) => summary_of_plain(&plain(kind), &message).into_owned().into(),
+    }
+}
+
+fn summary_of_plain<'a>(kind: &str, message: &'a str) -> Cow<'a, str> {
     let line = headline(message).trim().lines().next().unwrap_or_default();
     // Python names a class without its module.
     let short_kind = kind.rsplit('.').next().unwrap_or_default();
@@ -108,5 +118,6 @@ mod tests {
         assert_eq!(summary("*fs.PathError", "open x: no such file"), "*fs.PathError: open x: no such file");
         assert_eq!(summary("shop.Declined", "Declined: no"), "Declined: no");
         assert_eq!(summary("Timeout", ""), "Timeout");
+        assert_eq!(summary("", "start\n\x1b[31mTypeError\x1b[0m: x\n\x1b[90m    at run (a.js:3:9)"), "TypeError: x");
     }
 }

@@ -4,7 +4,7 @@ use api::ApiResult;
 use api::v1::resources::{DeadGroup, DeadGroups, ErrorVariant};
 use queue::groups::{Group, Grouping, Variant, Variants};
 use queue::listing::Reached;
-use queue::version::V0_5;
+use queue::version::{V0_4, V0_5, V0_6};
 
 use crate::caller::Caller;
 use crate::filter::FilterBuilder;
@@ -33,8 +33,9 @@ impl Lists {
             Some(member) => {
                 let detail = format!("the groups ignore stacks and status codes, because {member}");
                 caller.warnings.add("fingerprint", detail);
-                Grouping::coarse(filter.clone())
+                Grouping::for_version(filter.clone(), V0_4)
             }
+            None if self.shards.node().behind(V0_6).is_some() => Grouping::for_version(filter.clone(), V0_5),
             None => Grouping::new(filter.clone()),
         };
         let found = scan(&self.shards, &reading, &filter, move |rows, time| {
