@@ -3,9 +3,25 @@
 
 use std::borrow::Cow;
 
-/// Escapes control characters, for example as `\u{1b}`. Keeps line feeds and tabs.
+use icu_properties::props::{DefaultIgnorableCodePoint, GeneralCategory, GeneralCategoryGroup};
+use icu_properties::{CodePointMapData, CodePointSetData};
+
+/// Invisible characters that belong to emoji and to words in Persian and in Indic scripts.
+const JOINERS: [char; 3] = ['\u{200c}', '\u{200d}', '\u{fe0f}'];
+
+const BRAILLE_BLANK: char = '\u{2800}';
+
+/// Returns whether `c` has no shape of its own: it is a control, changes the direction of text, or is ignorable,
+/// private or unassigned.
+pub(super) fn is_invisible(c: char) -> bool {
+    GeneralCategoryGroup::Other.contains(CodePointMapData::<GeneralCategory>::new().get(c))
+        || CodePointSetData::new::<DefaultIgnorableCodePoint>().contains(c)
+        || c == BRAILLE_BLANK
+}
+
+/// Escapes control characters and other invisible ones, for example as `\u{1b}`. Keeps line feeds, tabs and joiners.
 pub(crate) fn escaped(text: &str) -> Cow<'_, str> {
-    escape(text, |c| c.is_control() && !matches!(c, '\n' | '\t'))
+    escape(text, |c| is_invisible(c) && !matches!(c, '\n' | '\t') && !JOINERS.contains(&c))
 }
 
 /// Escapes all control characters, so that text cannot start a new line in a log.
@@ -46,6 +62,11 @@ mod tests {
         assert_eq!(escaped(text), safe);
         assert_eq!(escaped(safe), safe);
         assert_eq!(escaped_line("Grüße\tfrom\r\nERROR\u{7f}"), r"Grüße\tfrom\r\nERROR\u{7f}");
+    }
+
+    #[test]
+    fn invisible_characters_are_escaped_except_in_emoji() {
+        assert_eq!(escaped("a\u{202e}b\u{200b} ❤\u{fe0f}"), "a\\u{202e}b\\u{200b} ❤\u{fe0f}");
     }
 
     #[test]

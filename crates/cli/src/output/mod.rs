@@ -7,13 +7,16 @@
 //! process if the write fails. Every command calls [`end`] last.
 //!
 //! The modules produce the text: `table` for lists, `record` for one object, `fields` for `--field`, `names` for the
-//! names of fields, `escape` for text from others, and `progress` and `status_line` for waits.
+//! names of fields, `escape` for text from others, `letters` for their JSON, `repeats` for their errors, and
+//! `progress` and `status_line` for waits.
 
 pub(crate) mod escape;
 pub(crate) mod fields;
+pub(crate) mod letters;
 mod names;
 pub(crate) mod progress;
 pub(crate) mod record;
+pub(crate) mod repeats;
 pub(crate) mod status_line;
 pub(crate) mod table;
 

@@ -1,10 +1,13 @@
 //! Formats one JSON object of a response: as a table with a line per field, as JSON, or as single fields.
 
+use base::colour::plain;
 use serde_json::value::RawValue;
 
 use crate::output::escape::{escaped, escaped_line};
 use crate::output::fields::FieldArgs;
+use crate::output::letters::with_letters;
 use crate::output::names;
+use crate::output::repeats::FailureTexts;
 use crate::output::table::columns;
 
 /// How a command prints responses: the result of `--output` and `--field`.
@@ -28,8 +31,8 @@ pub(crate) fn render(body: &[u8], format: Format<'_>) -> String {
     }
 }
 
-/// The fields that can be stack traces. With several lines, they follow the table.
-const ERRORS: [&str; 3] = ["error", "lastError", "errorStack"];
+/// The fields that can have colour codes and be stack traces. With several lines, they follow the table.
+const ERRORS: [&str; 5] = ["error", "lastError", "errorType", "errorSummary", "errorStack"];
 
 /// The fields of an object with their texts, in the words of the command line.
 #[derive(Default)]
@@ -47,7 +50,7 @@ impl<'de> serde::Deserialize<'de> for Record {
                 let mut record = Record::default();
                 while let Some((name, value)) = map.next_entry::<String, Box<RawValue>>()? {
                     // Text unchanged, other values as JSON with all their digits.
-                    let text = serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned());
+                    let text = serde_json::from_str(value.get()).unwrap_or_else(|_| with_letters(value.get()));
                     record.push(names::in_text(&name), text);
                 }
                 Ok(record)
@@ -63,7 +66,19 @@ impl Record {
         let mut record: Record = serde_json::from_slice(body).ok()?;
         record.remove("warnings");
         record.replace_legacy_state();
+        record.remove_repeated_error("error");
+        record.remove_repeated_error("lastError");
         Some(record)
+    }
+
+    /// If the field `name` and the stack trace have the output of a program, keeps one of them. One line stays in the table.
+    fn remove_repeated_error(&mut self, name: &str) {
+        let text = |name: &str| self.0.iter().find(|(known, _)| known == name).map_or("", |(_, text)| text);
+        let texts = FailureTexts { kind: text("errorType"), message: text(name), stack: text("errorStack"), log: "" };
+        if texts.without_repeats().message != texts.message {
+            let is_one_line = !texts.message.contains('\n') && texts.message.ends_with(texts.stack.trim());
+            self.remove(if is_one_line { "errorStack" } else { name });
+        }
     }
 
     /// Replaces codeQ's fields for the state of a task.
@@ -104,18 +119,21 @@ impl Record {
         let mut rows = Vec::new();
         let mut traces = Vec::new();
         for (name, text) in &self.0 {
-            if ERRORS.contains(&&**name) && text.contains('\n') {
+            let is_error = ERRORS.contains(&&**name);
+            if is_error && text.contains('\n') {
                 traces.push(format!("\n{name}:\n{}", indented(text, 2)));
             } else {
-                rows.push(vec![escaped_line(name).into_owned(), escaped(text).replace('\n', "\n  ")]);
+                let text = if is_error { plain(text) } else { text.into() };
+                rows.push(vec![escaped_line(name).into_owned(), escaped(&text).replace('\n', "\n  ")]);
             }
         }
         [columns(&rows), traces].concat().join("\n")
     }
 }
 
-/// Indents each line of a text from others, and escapes its control characters.
+/// Indents each line of an error or a log, removes its colour codes, and escapes its control characters.
 pub(crate) fn indented(text: &str, spaces: usize) -> String {
+    let text = plain(text);
     let lines = text.trim_matches('\n').lines().map(|line| format!("{:spaces$}{}", "", escaped(line)));
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -146,6 +164,17 @@ mod tests {
         let task = br#"{"error":"no card","errorStack":"Error: no card\n    at \u001b[2J\n","attempts":2}"#;
         let expected = "error     no card\nattempts  2\n\nerrorStack:\n  Error: no card\n      at \\u{1b}[2J";
         assert_eq!(render(task, Format::Table), expected);
+    }
+
+    #[test]
+    fn the_output_of_a_program_is_shown_once() {
+        let shown = |output: &str| {
+            let error = format!("exit status 1: {output}");
+            let task = serde_json::json!({"error": error, "errorStack": output, "errorType": "exit status 1"});
+            render(task.to_string().as_bytes(), Format::Table)
+        };
+        assert_eq!(shown("\x1b[31mno card"), "error      exit status 1: no card\nerrorType  exit status 1");
+        assert_eq!(shown("start\nno card"), "errorType  exit status 1\n\nerrorStack:\n  start\n  no card");
     }
 
     /// Goal: the table of a task has one state. JSON keeps all members.

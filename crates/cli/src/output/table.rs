@@ -1,9 +1,12 @@
 //! Formats tables.
 
+use base::colour::plain;
 use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::output::escape::escaped;
+use crate::output::letters::with_letters;
 
 /// Maximum length of an error in a list, in characters.
 const ERROR_CHARS_MAX: usize = 100;
@@ -46,15 +49,23 @@ pub(crate) fn cell(value: &impl Serialize) -> String {
     }
 }
 
+/// The JSON of a user as a [`cell`], with its letters and all its digits.
+pub(crate) fn json_cell(json: &RawValue) -> String {
+    match serde_json::from_str::<Option<String>>(json.get()) {
+        Ok(text) => cell(&text),
+        Err(_) => cell(&with_letters(json.get())),
+    }
+}
+
 /// A row with the [`cell`] of each value.
 macro_rules! cells {
     ($($value:expr),* $(,)?) => { vec![$($crate::output::table::cell(&$value)),*] };
 }
 pub(crate) use cells;
 
-/// Formats the first of `errors` that is not empty as one short line.
+/// Formats the first of `errors` that is not empty as one short line without colour codes.
 pub(crate) fn error_cell(errors: &[&str]) -> String {
-    let line = cell(&errors.iter().find(|error| !error.is_empty()));
+    let line = cell(&errors.iter().find(|error| !error.is_empty()).map(|error| plain(error)));
     match line.char_indices().nth(ERROR_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &line[..end]),
         None => line,
@@ -81,6 +92,13 @@ mod tests {
         assert_eq!(error_cell(&["", "busy\nnow"]), "busy now");
         assert_eq!(error_cell(&[&"ü".repeat(600)]), format!("{}...", "ü".repeat(ERROR_CHARS_MAX)));
         assert_eq!(error_cell(&[""]), "-");
+    }
+
+    #[test]
+    fn json_has_its_letters_and_digits() {
+        let shown = |json: &str| json_cell(serde_json::from_str(json).unwrap());
+        assert_eq!(shown(r#"["\u00fc",12345678901234567890123]"#), r#"["ü",12345678901234567890123]"#);
+        assert_eq!([r#""\u00fc""#, "null"].map(shown), ["ü", "-"]);
     }
 
     #[test]

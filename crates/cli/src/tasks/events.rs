@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use api::v1::resources::{Operation, QueueEvent, TaskEvent};
+use base::colour::plain;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -85,7 +86,7 @@ fn line(kind: &str, data: &Value) -> String {
         ("by", cell(&queue.actor.subject)),
         ("delay_ms", cell(&entry.delay_ms)),
         ("processed", cell(&operation.map(|operation| operation.processed))),
-        ("reason", cell(&entry.reason)),
+        ("reason", cell(&plain(&entry.reason))),
     ] {
         if value != "-" {
             text += &format!(" {name}={value}");

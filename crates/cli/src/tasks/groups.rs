@@ -1,6 +1,7 @@
 //! `codeq dlq groups`: dead letters or failed tasks by error.
 
 use api::v1::resources::{DeadGroup, DeadGroups};
+use base::colour::plain;
 use clap::Args;
 use client::Client;
 
@@ -68,11 +69,12 @@ fn table(groups: &[DeadGroup]) -> Vec<String> {
 fn rows(group: &DeadGroup, variants_max: usize) -> Vec<Row> {
     // Older servers send no title.
     let titles = [group.title.as_str(), group.error_summary.as_deref().unwrap_or_default(), group.error.as_str()];
-    let title = shortened(titles.into_iter().find(|title| !title.is_empty()).unwrap_or_default(), ERROR_CHARS_MAX);
+    let title = plain(titles.into_iter().find(|title| !title.is_empty()).unwrap_or_default());
+    let title = shortened(&title, ERROR_CHARS_MAX);
     let location = shortened(&group.location, LOCATION_CHARS_MAX);
     let mut rows = vec![cells![group.fingerprint, group.count, group.command, group.last_at, location, title]];
     let shown = &group.variants[..group.variants.len().min(variants_max)];
-    rows.extend(shown.iter().map(|variant| indented(&variant.fingerprint, variant.count, &variant.message)));
+    rows.extend(shown.iter().map(|variant| indented(&variant.fingerprint, variant.count, &plain(&variant.message))));
     let others = group.count.saturating_sub(shown.iter().map(|variant| variant.count).sum());
     if !shown.is_empty() && others > 0 {
         rows.push(indented("", others, "(other variants)"));

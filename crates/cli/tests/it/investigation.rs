@@ -31,6 +31,34 @@ fn short(id: &str) -> String {
     format!("{:0>4}", digits[17..].trim_start_matches('0'))
 }
 
+/// Goal: people read letters and no colour codes, and find tasks by what they read. Scripts get the stored bytes.
+#[test]
+fn escaped_letters_and_coloured_errors_are_readable() {
+    let server = MemoryServer::start(&[]);
+    let payload = r#"{"title":"\u0421\u0447\u0451\u0442 \ud83e\udd80\u202e","n":12345678901234567890123}"#;
+    let id = server.create("bill", payload, &["--max-attempts", "1"]);
+    let program = r"printf 'start\n\033[1;31mError:\033[0m card\n' >&2; exit 1";
+    assert_eq!(server.worker("bill", &["--tasks", "1"], program).end().status, Some(0));
+
+    let shown = server.line(&format!("task get {id}"));
+    assert!(shown.contains(r#"{"title":"Счёт 🦀\u202e","n":12345678901234567890123}"#), "{shown}");
+    assert!(shown.contains("\n  exit status 1\n  Log:\n") && shown.matches("Error: card").count() == 1, "{shown}");
+    for command in [format!("task logs {id}"), format!("task history {id}"), "dlq groups".into()] {
+        let text = server.line(&command);
+        assert!(text.contains("Error: card") && !text.contains("[0m"), "{text}");
+    }
+    for (flag, text) in [("error", "Error: card"), ("error", "[1;31mError"), ("payload", "СЧЁТ 🦀")] {
+        let found = server.run(&["dlq", "list", &format!("--{flag}-contains"), text, "--field", "id"]);
+        assert_eq!(found.output.trim(), id, "{text}");
+    }
+    let fingerprint = server.line("dlq groups --field fingerprint");
+    assert_eq!(server.line(&format!("dlq list --fingerprint {} --field id", fingerprint.trim())).trim(), id);
+
+    assert_eq!(server.line(&format!("task get {id} --field payload")).trim(), payload);
+    let json = server.line(&format!("task get {id} -o json"));
+    assert!(json.contains(payload) && json.contains(r"\u001b[1;31mError:"), "{json}");
+}
+
 /// Goal: a user finds an order by its number, reads its stack trace, its log and its host, and redrives exactly the
 /// tasks with its error.
 #[test]
@@ -58,7 +86,11 @@ fn a_failed_order_is_found_explained_and_redriven() {
     let (_, attempt) = shown.split_once("\n\nAttempt 1 failed at ").unwrap_or_else(|| panic!("{shown}"));
     let (error, log) = attempt.split_once("\n  Log:\n").unwrap_or_else(|| panic!("{shown}"));
     assert!(error.lines().next().unwrap().contains(" on web-"), "{shown}");
-    assert!(error.contains("\n      File \"charge.py\", line 7, in charge\n    KeyError: 'last4'"), "{shown}");
+    assert!(
+        log.contains("   File \"charge.py\", line 7, in charge\n") && log.ends_with(" KeyError: 'last4'\n"),
+        "{shown}"
+    );
+    assert!(error.ends_with("\n  exit status 1") && shown.matches("KeyError").count() == 1, "{shown}");
     assert!(log.contains(r"charging order 100015 \u{1b}[2J") && !shown.contains('\u{1b}'), "{shown}");
     let logs = server.line(&format!("task logs {id}"));
     assert!(logs.starts_with("== Attempt 1 on web-") && logs.contains(", logged since "), "{logs}");

@@ -10,7 +10,7 @@ use client::Client;
 use crate::output;
 use crate::output::fields::find;
 use crate::output::record::Format;
-use crate::output::table::{cell, cells, error_cell};
+use crate::output::table::{cells, error_cell, json_cell};
 use crate::tasks::batch::target::BatchArgs;
 use crate::tasks::call::CommandError;
 use crate::tasks::list::{Extras, List};
@@ -88,7 +88,7 @@ fn why_missing(task: &BatchResult<String>) -> Option<&'static str> {
 fn row(task: &BatchResult<String>) -> Vec<String> {
     let outcome = [
         task.child_batch_id.clone(),
-        task.result.as_ref().map(cell),
+        task.result.as_deref().map(json_cell),
         why_missing(task).map(|why| format!("({why})")),
         task.error.as_deref().map(|error| format!("error: {}", error_cell(&[error]))),
     ];

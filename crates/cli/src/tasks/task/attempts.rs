@@ -2,9 +2,11 @@
 
 use api::v1::resources::{AttemptLog, HistoryEntry, TaskLogs};
 use api::v1::task::Task;
+use base::colour::plain;
 
 use crate::output::escape::escaped_line;
 use crate::output::record::indented;
+use crate::output::repeats::FailureTexts;
 use crate::tasks::task::logs::{gap, heading};
 
 type Entry = HistoryEntry<String, String>;
@@ -90,16 +92,18 @@ impl Attempt {
 
     fn to_text(&self) -> String {
         let mut lines = vec![escaped_line(&self.heading()).into_owned()];
-        let error: Vec<&str> =
-            [non_empty(&self.end.error_type), non_empty(&self.end.reason)].into_iter().flatten().collect();
+        let log = self.log.as_ref().map_or("", |log| &log.text);
+        let [kind, message] = [&self.end.error_type, &self.end.reason].map(|text| plain(text));
+        let texts =
+            FailureTexts { kind: &kind, message: &message, stack: &self.end.error_stack, log }.without_repeats();
+        let error: Vec<&str> = [texts.kind, texts.message].into_iter().filter_map(non_empty).collect();
         let error = match error[..] {
             [kind, message] if message.starts_with(kind) => message.into(),
             _ => error.join(": "),
         };
         lines.extend((!error.is_empty()).then(|| indented(&error, 2)));
-        let log = self.log.as_ref().map(|log| log.text.as_str());
-        for (name, text) in [("Stack trace", non_empty(&self.end.error_stack)), ("Log", log)] {
-            lines.extend(text.map(|text| format!("  {name}:\n{}", indented(text, 4))));
+        for (name, text) in [("Stack trace", texts.stack), ("Log", texts.log)] {
+            lines.extend(non_empty(text).map(|text| format!("  {name}:\n{}", indented(text, 4))));
         }
         lines.join("\n")
     }

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::output;
 use crate::output::fields::find;
+use crate::output::letters::with_letters;
 use crate::output::record::{Format, Record};
 use crate::output::table::cell;
 use crate::remote::wording;
@@ -86,7 +87,7 @@ async fn add_result(client: &Client, target: &Target, record: &mut Record) -> Re
     let answer = client.send(AnyRequest::get(&target.path("/result"))).await?;
     let body = String::from_utf8_lossy(&answer.body);
     if let Some(result) = find(&body, "result.result") {
-        record.push("result", result.into());
+        record.push("result", with_letters(result));
     }
     let artifacts = find(&body, "result.artifacts").and_then(|list| serde_json::from_str::<Vec<Value>>(list).ok());
     for artifact in artifacts.iter().flatten().flat_map(Artifact::deserialize) {

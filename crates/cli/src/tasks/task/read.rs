@@ -3,6 +3,7 @@
 use std::num::NonZero;
 
 use api::v1::resources::HistoryEntry;
+use base::colour::plain;
 use clap::Args;
 use client::Client;
 
@@ -45,10 +46,11 @@ pub(super) async fn history(client: &Client, task: &Target, args: &HistoryArgs) 
             ("lease_ms=", cell(&entry.lease_ms)),
             ("delay_ms=", cell(&entry.delay_ms)),
             ("instance=", entry.actor.as_ref().map_or_else(|| "-".into(), |actor| cell(&actor.instance))),
-            ("type=", cell(&entry.error_type)),
+            ("type=", cell(&plain(&entry.error_type))),
         ];
         let details = details.iter().filter(|(_, text)| text != "-").map(|(name, text)| format!("{name}{text}"));
-        let details: Vec<String> = details.chain((!entry.reason.is_empty()).then(|| cell(&entry.reason))).collect();
+        let details: Vec<String> =
+            details.chain((!entry.reason.is_empty()).then(|| cell(&plain(&entry.reason)))).collect();
         let who = entry.actor.iter().flat_map(|actor| cells![actor.kind, actor.worker_id]);
         let who = who.filter(|part| part != "-").collect::<Vec<_>>().join(" ");
         vec![cell(&entry.at), cell(&entry.kind), who, cell(&entry.attempt), cell(&entry.to), details.join(" ")]

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use api::v1::resources::Queue;
+use base::colour::plain;
 use client::{AfterFailure, AnyRequest, Client, Error, Summary, Task, WorkerEvent, path_segment};
 
 use crate::output;
@@ -68,6 +69,7 @@ fn line(event: &WorkerEvent) -> Option<String> {
 
 /// The exit status of a program and the last line that it printed, or the first line of a response.
 fn one_line(error: &str) -> String {
+    let error = &*plain(error);
     let (first, rest) = error.trim().split_once('\n').unwrap_or((error, ""));
     match rest.lines().next_back() {
         Some(last) if !first.starts_with("HTTP ") => {
