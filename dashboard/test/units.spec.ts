@@ -50,6 +50,18 @@ test("times of schedules @quick", () => {
     ["@daily", "At 00:00, every day"],
     ["0 9 * * MON#1", "At 09:00, on the first Monday of the month"],
     ["not one", "not one"],
+    ["*/15 * * * *", "Every 15 minutes"],
+    ["*/120 * * * *", "Every hour"],
+    ["*/45 * * * *", "At 0 and 45 minutes past the hour"],
+    ["*/7 * * * *", "Every 7 minutes, minutes 0 through 56 past the hour"],
+    ["10-50/90 * * * *", "At 10 minutes past the hour"],
+    ["*/45 * * * * *", "At 0 and 45 seconds past the minute"],
+    ["0 */7 * * *", "At 00:00, 07:00, 14:00 and 21:00"],
+    ["0 */48 * * *", "At 00:00, every day"],
+    ["0 0 */10 * *", "At 00:00, on day 1, 11, 21, and 31 of the month"],
+    ["0 0 1 */5 *", "At 00:00, on day 1 of the month, only in January, June, and November"],
+    ["0 0 * * */2", "At 00:00, only on Sunday, Tuesday, Thursday, and Saturday"],
+    ["0 0 * * */7", "At 00:00, only on Sunday"],
   ] as const)
     expect(whenText({ cron })).toBe(text);
   expect(whenText({ intervalSeconds: 900 })).toBe("Every 15 min");
