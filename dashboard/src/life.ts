@@ -1,6 +1,7 @@
 /** The history of a task as periods and attempts. */
 import { limitText } from "./format";
 import type { State } from "./names";
+import { plain } from "./text";
 import type { HistoryEntry, Waiting } from "./types";
 
 /** Time that a task spent in one state. */
@@ -60,11 +61,11 @@ const OWN_ERRORS: Record<string, string> = {
   BATCH_CANCELLED: "its batch was cancelled",
 };
 
-export const errorText = (error: string): string => OWN_ERRORS[error] ?? error;
+export const errorText = (error: string): string => OWN_ERRORS[error] ?? plain(error);
 
 /** The message of an error without its type, with which many workers begin it. */
 export function withoutType(message: string, type: string | undefined): string {
-  if (type === undefined) return message;
+  if (type === undefined || type === "") return message;
   return message === type || message.startsWith(`${type}:`) ? message.slice(type.length + 1).trimStart() : message;
 }
 

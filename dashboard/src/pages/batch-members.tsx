@@ -20,6 +20,7 @@ import { useResource } from "../resource";
 import { to } from "../router";
 import type { Batch } from "../types";
 import { Empty, Failed, Panel, Table } from "../ui/basics";
+import { JsonPreview } from "../ui/json";
 import { Pager, StateTabs } from "../ui/list";
 import { MemberBadge, MemberDuration, MemberName, placeOf } from "./batch-member";
 import { Repairs } from "./batch-repairs";
@@ -84,7 +85,7 @@ export function Members({ batch, page, state, reload }: Props): JSX.Element {
               <tr key={member.number}>
                 <th scope="row" class="what">
                   <MemberName member={member} /> <small>{placeOf(member)}</small>
-                  <code class="preview">{member.task?.payloadPreview ?? previews?.get(member.number)}</code>
+                  <JsonPreview start={member.task?.payloadPreview ?? previews?.get(member.number)} />
                   <small class="remark narrow-only">{remark}</small>
                 </th>
                 <td>

@@ -237,7 +237,7 @@ function Variants({
         {variants.map((variant) => (
           <li key={variant.fingerprint}>
             <span>{count(variant.count)} ×</span>{" "}
-            <a href={addressOf(variant.fingerprint)}>{variant.message || "No error message"}</a>
+            <a href={addressOf(variant.fingerprint)}>{errorText(variant.message) || "No error message"}</a>
           </li>
         ))}
         {otherCount !== undefined && (

@@ -8,6 +8,7 @@ import { randomId, read, request } from "../http";
 import { useResource } from "../resource";
 import { go, to } from "../router";
 import { notCopied, optionFlags, optionTexts, optionsOf } from "../task-options";
+import { withLetters } from "../text";
 import type { Queue, QueuePage, Task } from "../types";
 import { Fact, Facts, tenantFlags, quoted } from "../ui/basics";
 import { ActionDialog, ClearSteps, Field, openDialog } from "../ui/dialog";
@@ -140,10 +141,17 @@ interface PayloadProps {
 }
 
 export function PayloadField({ value, onInput, rows = 7 }: PayloadProps): JSX.Element {
+  // An unchanged payload keeps its bytes.
+  const [original] = useState(() => ({ value, shown: withLetters(value) }));
   return (
     <label class="field">
       <span>Payload (JSON)</span>
-      <textarea rows={rows} spellcheck={false} value={value} onInput={(event) => onInput(event.currentTarget.value)} />
+      <textarea
+        rows={rows}
+        spellcheck={false}
+        value={value === original.value ? original.shown : value}
+        onInput={({ currentTarget: { value: typed } }) => onInput(typed === original.shown ? original.value : typed)}
+      />
       <small>{mistakeIn(value) ?? plural(new Blob([value]).size, "byte")}</small>
     </label>
   );

@@ -69,9 +69,10 @@ function Run({ schedule }: { schedule: Schedule }): JSX.Element {
 /** Warns that the owner of a declared schedule undoes `what` the dialog does, and offers a pause, which lasts. */
 function OwnerWarning({ schedule, what, then }: { schedule: Schedule; what: string; then: () => void }): JSX.Element {
   return (
-    <div class="notice warn">
+    <div class="notice warn stacked">
       <p>
-        {schedule.owner} declares this schedule, and undoes the {what} within a minute while it runs. Change its code
+        The program {schedule.owner} declares this schedule, and undoes the {what} within a minute while it runs. Change
+        its code
         {schedule.paused ? "." : ", or pause the schedule."}
       </p>
       {!schedule.paused && (

@@ -1,12 +1,14 @@
 /** The attempts of a task: where each one ran, why it failed, and what it logged. */
 import type { JSX } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
 import type { Attempt } from "../attempts";
+import { shownFailure } from "../failure";
 import { bytes, duration, plural } from "../format";
 import { errorText, withoutType } from "../life";
 import { now } from "../live";
 import { to } from "../router";
+import { plain } from "../text";
 import type { AttemptLog, Task } from "../types";
 import { Badge, Button, Panel, Time, copy } from "../ui/basics";
 import { Icon } from "../ui/icons";
@@ -74,7 +76,12 @@ function Item({ task, attempt, isOpen }: { task: Task; attempt: Attempt; isOpen:
   const hasMore = hasError || log !== undefined;
   const isExpanded = hasMore && (choice ?? isOpen);
   const { word, tone } = outcomeOf(attempt);
-  const summary = [errorType, isShort(reason ?? "") ? errorText(withoutType(reason ?? "", errorType)) : ""]
+  const failure = useMemo(
+    () => shownFailure({ type: errorType, message: reason, stack: errorStack, log: log?.text }),
+    [errorType, reason, errorStack, log?.text],
+  );
+  const message = plain(reason ?? "");
+  const summary = [failure.type, isShort(message) ? errorText(withoutType(message, failure.type)) : ""]
     .filter(Boolean)
     .join(": ");
   return (
@@ -105,8 +112,10 @@ function Item({ task, attempt, isOpen }: { task: Task; attempt: Attempt; isOpen:
       )}
       {isExpanded && (
         <div class="stack">
-          {hasError && <ErrorText message={reason} type={errorType} stack={errorStack} owner={name} />}
-          {log !== undefined && <Log log={log} owner={name} isLive={isRunning} />}
+          {hasError && <ErrorText failure={failure} owner={name} />}
+          {log !== undefined && failure.log !== "" && (
+            <Log log={{ ...log, text: failure.log }} owner={name} isLive={isRunning} />
+          )}
         </div>
       )}
     </li>

@@ -1,6 +1,7 @@
 /** The error of a task or of one of its attempts: type, message and stack trace. */
 import type { JSX } from "preact";
 
+import { type Failure, shownFailure } from "../failure";
 import { read } from "../http";
 import { errorText, withoutType } from "../life";
 import { useResource } from "../resource";
@@ -31,36 +32,33 @@ export function ErrorPanel({ task }: { task: Task }): JSX.Element | null {
   return (
     <Panel title={task.error === undefined ? "Last error" : "Error"}>
       <div class="body">
-        <ErrorText message={message} type={errorType} stack={errorStack} owner="the task" />
+        <ErrorText failure={shownFailure({ type: errorType, message, stack: errorStack })} owner="the task" />
       </div>
     </Panel>
   );
 }
 
 interface ErrorProps {
-  message: string | undefined;
-  type: string | undefined;
-  stack: string | undefined;
+  failure: Failure;
   /** Completes labels, as in "Stack trace of attempt 2". */
   owner: string;
 }
 
-export function ErrorText({ message = "", type, stack, owner }: ErrorProps): JSX.Element {
+export function ErrorText({ failure: { type, message, stack, log }, owner }: ErrorProps): JSX.Element {
   const hasLines = message.trim().includes("\n");
-  // The message of a program under `codeq worker run` is the end of its stack trace.
-  const isRepeated = hasLines && stack?.includes(message.trim()) === true;
-  const whole = [type, isRepeated ? "" : withoutType(message, type), stack].filter(Boolean).join("\n");
+  const text = withoutType(message, type);
+  // The log of a program stands for its message and its stack trace.
+  const whole = [type, text, message === "" && stack === "" ? log : stack].filter(Boolean).join("\n");
   return (
     <div class="failure">
       <div class="caption small">
         <p>
-          {type !== undefined && <code class="error-type">{type}</code>}{" "}
-          {!hasLines && errorText(withoutType(message, type))}
+          {type !== "" && <code class="error-type">{type}</code>} {!hasLines && errorText(text)}
         </p>
         <Button kind="quiet" icon="copy" label={`Copy the error of ${owner}`} onClick={() => copy(whole)} />
       </div>
-      {hasLines && !isRepeated && <Trace text={message} label={`Message of ${owner}`} />}
-      {stack !== undefined && <Trace text={stack} label={`Stack trace of ${owner}`} />}
+      {hasLines && <Trace text={message} label={`Message of ${owner}`} />}
+      {stack !== "" && <Trace text={stack} label={`Stack trace of ${owner}`} />}
     </div>
   );
 }

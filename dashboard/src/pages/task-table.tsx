@@ -8,6 +8,7 @@ import { now } from "../live";
 import { inTenant, to } from "../router";
 import type { Task } from "../types";
 import { Region, StateBadge, Time } from "../ui/basics";
+import { JsonPreview } from "../ui/json";
 
 export interface Selection {
   ids: ReadonlySet<string>;
@@ -117,7 +118,7 @@ function Row({
         <a href={to(["tasks", task.id], { tenant: isAllTenants() ? task.tenantId : undefined })} data-tip={task.id}>
           {!isOneQueue && <b>{task.command}</b>} <code class="long">{task.waiting?.name ?? shortId(task.id)}</code>
         </a>
-        {task.payloadPreview !== undefined && <code class="preview">{task.payloadPreview}</code>}
+        {task.payloadPreview !== undefined && <JsonPreview start={task.payloadPreview} />}
         {task.labels !== undefined && (
           <span class="preview">
             {Object.entries(task.labels)

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { attemptsOf, type Attempt, periodOfError } from "../attempts";
+import { isOfProgram } from "../failure";
 import { backoffText, clock, duration, exact, plural, referenceIn, timeText } from "../format";
 import { type Answer, problemOf, read, readPages, urlOf } from "../http";
 import { memberText } from "../json";
@@ -13,6 +14,7 @@ import { isPresent, processesOf } from "../processes";
 import { go, to } from "../router";
 import { useResource } from "../resource";
 import { optionFlags, optionsOf } from "../task-options";
+import { plain } from "../text";
 import type { Artifact, History, HistoryEntry, Queue, Task, TaskAndResult, TaskLogs, Workers } from "../types";
 import {
   Button,
@@ -347,7 +349,9 @@ function Life({ periods }: { periods: readonly Period[] }): JSX.Element | null {
             key={period.from}
             class={`badge ${tone}`}
             style={{ flexGrow: Math.log10(Math.max(took, 1)) + 1 }}
-            data-tip={[period.instance ?? period.worker, period.reason].filter((part) => part !== undefined).join(": ")}
+            data-tip={plain(
+              [period.instance ?? period.worker, period.reason].filter((part) => part !== undefined).join(": "),
+            )}
           >
             <span>{name}:</span> <b>{duration(took)}</b>
           </li>
@@ -471,9 +475,9 @@ function Events({ entries, id }: { entries: readonly HistoryEntry[]; id: string 
         {entries.map((entry, row) => {
           const { icon, tone } = ICONS[entry.type] ?? { icon: "info", tone: "delayed" };
           const at = entry.at === undefined ? undefined : Date.parse(entry.at);
-          // The attempts show what has several lines.
-          const reason =
-            entry.from === "LEASED" && entry.reason?.includes("\n") === true ? entry.errorType : entry.reason;
+          // The attempts show what has several lines, and the output of a program.
+          const isInAttempt = entry.reason?.includes("\n") === true || isOfProgram(entry.errorType);
+          const reason = entry.from === "LEASED" && isInAttempt ? entry.errorType : entry.reason;
           return (
             <li key={`${entry.position ?? ""}${entry.type}${row}`}>
               <span class={`tone-${tone}`}>
