@@ -71,7 +71,7 @@ impl Record {
         Some(record)
     }
 
-    /// If the field `name` and the stack trace have the output of a program, keeps one of them. One line stays in the table.
+    /// If the field `name` and the stack trace have the output of a program, keeps only one of them.
     fn remove_repeated_error(&mut self, name: &str) {
         let text = |name: &str| self.0.iter().find(|(known, _)| known == name).map_or("", |(_, text)| text);
         let texts = FailureTexts { kind: text("errorType"), message: text(name), stack: text("errorStack"), log: "" };

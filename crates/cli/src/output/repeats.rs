@@ -1,5 +1,6 @@
 //! Finds the parts of a failure that repeat each other. `codeq worker run` reports the standard error of a program as
-//! the log, as the stack trace and, after the exit status, as the message. `dashboard/src/failure.ts` has the same rules.
+//! the log, as the stack trace and, after the exit status, as the message.
+//! `dashboard/src/failure.ts` has the same rules.
 
 use base::colour::plain;
 
