@@ -30,6 +30,12 @@ const FIXED: [&str; 3] = ["default", "status", "type"];
 /// The columns with lists, which can grow.
 const LISTS: [&str; 2] = ["labels", "flag, environment variable, other names"];
 
+/// The facts of the release that gave a wrong result.
+const CORRECTED: [&str; 1] = [
+    // After the drain of 25 s, Kubernetes killed the worker before it had returned its tasks.
+    "codeq worker run has --stop with Default: 5s",
+];
+
 /// Where our promise differs from the defaults of oasdiff. Clients must accept new values, such as new error codes.
 const LEVELS: &str = "response-optional-property-removed err
 request-property-default-value-changed err
@@ -48,7 +54,8 @@ pub(crate) fn run(program: &Program) -> Result<()> {
         let released = facts(&output(Command::new("git").arg("show").arg(format!("{}:{file}", LATEST.commit)))?);
         ensure!(!released.is_empty(), "cannot read {file} of the release");
         println!("{file}: {} facts", released.len());
-        for lost in released.difference(&facts(&std::fs::read_to_string(root().join(file))?)) {
+        let current = facts(&std::fs::read_to_string(root().join(file))?);
+        for lost in released.difference(&current).filter(|fact| !CORRECTED.contains(&fact.as_str())) {
             println!("  no longer true: {lost}");
             is_compatible = false;
         }

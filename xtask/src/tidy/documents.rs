@@ -242,7 +242,7 @@ mod tests {
         let quote = |code: &str| format!("\n<!-- from: a.py -->\n```python\n{code}\n```\n");
         let readme = quote("one\n\n\nthree") + &quote("four");
         let files = planted(&[("README.md", &readme), ("a.py", "one\n\n\ntwo\n\n\nthree\n")]);
-        check("quotes", &files, &["README.md:9: has code that is not in a.py"]);
+        check("quotes", &files, &["README.md:10: has code that is not in a.py"]);
     }
 
     #[test]
