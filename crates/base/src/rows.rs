@@ -108,12 +108,7 @@ pub enum IndexTerm<'a> {
     /// The digits with which an excerpt begins, as a number up to `i64::MAX`, or null without a digit. It is written as
     /// `COLUMN: number after MARKER`, and stands in both [`Index::order`] and [`Index::present`].
     Number(Excerpt<'a>),
-    /// An excerpt up to its first double quote, so most of a JSON string. It is written as `COLUMN: text after MARKER`.
-    Text(Excerpt<'a>),
 }
-
-/// Maximum number of characters of an [`IndexTerm::Text`].
-const TEXT_MAX: usize = 64;
 
 /// The number of digits of `u64::MAX`.
 const DIGITS_MAX: usize = 20;
@@ -121,9 +116,7 @@ const DIGITS_MAX: usize = 20;
 impl<'a> IndexTerm<'a> {
     /// Parses a term in the definition of an index.
     pub fn parse(term: &'a str) -> IndexTerm<'a> {
-        if let Some((column, marker)) = term.split_once(": text after ") {
-            return IndexTerm::Text(Excerpt { column, marker, length: TEXT_MAX });
-        }
+        let (term, _) = IndexTerm::split_quote(term);
         match (Excerpt::parse(term), term.split_once(": number after ")) {
             (Some(excerpt), _) => IndexTerm::Excerpt(excerpt),
             (None, Some((column, marker))) => IndexTerm::Number(Excerpt { column, marker, length: DIGITS_MAX }),
@@ -137,11 +130,17 @@ impl<'a> IndexTerm<'a> {
         split.unwrap_or((term, None))
     }
 
+    /// Splits a term that is written as `TERM up to a quote`. Its text ends before the first double quote, as most JSON
+    /// strings do.
+    pub fn split_quote(term: &'a str) -> (&'a str, bool) {
+        term.strip_suffix(" up to a quote").map_or((term, false), |term| (term, true))
+    }
+
     /// Returns the name of the column that the term reads.
     pub fn column(self) -> &'a str {
         match self {
             IndexTerm::Column(column) => column,
-            IndexTerm::Excerpt(excerpt) | IndexTerm::Number(excerpt) | IndexTerm::Text(excerpt) => excerpt.column,
+            IndexTerm::Excerpt(excerpt) | IndexTerm::Number(excerpt) => excerpt.column,
         }
     }
 
@@ -150,10 +149,6 @@ impl<'a> IndexTerm<'a> {
         match self {
             IndexTerm::Column(_) => value,
             IndexTerm::Excerpt(excerpt) => excerpt.of(value),
-            IndexTerm::Text(excerpt) => match excerpt.of(value) {
-                Value::Text(text) => Value::Text(text.split_once('"').map_or(text, |(before, _)| before)),
-                other => other,
-            },
             IndexTerm::Number(excerpt) => {
                 let Value::Text(text) = excerpt.of(value) else { return Value::Null };
                 let digits = &text[..text.bytes().take_while(u8::is_ascii_digit).count()];
@@ -169,14 +164,21 @@ pub struct BoundTerm {
     term: IndexTerm<'static>,
     place: usize,
     default: Option<i64>,
+    ends_at_quote: bool,
 }
 
 impl BoundTerm {
     /// Returns the term's value in a row.
     pub fn of(self, row: Row<'_>) -> Value<'_> {
         let mut values = row.reader();
-        match self.term.of(std::iter::from_fn(|| values.value().ok()).nth(self.place).unwrap_or(Value::Null)) {
+        self.of_value(std::iter::from_fn(|| values.value().ok()).nth(self.place).unwrap_or(Value::Null))
+    }
+
+    /// Returns the term's value for a value of its column.
+    pub fn of_value(self, value: Value<'_>) -> Value<'_> {
+        match self.term.of(value) {
             Value::Null => self.default.map_or(Value::Null, Value::Int),
+            Value::Text(text) if self.ends_at_quote => Value::Text(text.split_once('"').map_or(text, |split| split.0)),
             value => value,
         }
     }
@@ -194,8 +196,9 @@ impl Table {
     /// The term's column does not exist.
     pub fn term(&self, term: &'static str) -> BoundTerm {
         let (term, default) = IndexTerm::split_default(term);
+        let (term, ends_at_quote) = IndexTerm::split_quote(term);
         let term = IndexTerm::parse(term);
-        BoundTerm { term, place: self.column(term.column()), default }
+        BoundTerm { term, place: self.column(term.column()), default, ends_at_quote }
     }
 
     /// Returns the number of columns in the first version of the table. Added columns follow them.

@@ -6,8 +6,8 @@ use std::ops::ControlFlow;
 
 use crate::codec::{Malformed, Reader, Write};
 use crate::rows::{
-    Change, Changes, IndexRange, IndexTerm, Projection, Row, RowLookup, RowSource, RowView, RowVisitor, RowWriter,
-    Scan, Schema, Table, TableId, Unreadable, Value,
+    Change, Changes, IndexRange, Projection, Row, RowLookup, RowSource, RowView, RowVisitor, RowWriter, Scan, Schema,
+    Table, TableId, Unreadable, Value,
 };
 
 /// Rows by table, slice and key.
@@ -139,14 +139,9 @@ impl StoreLook<'_> {
         if let Some((index, group)) = scan.index {
             let index = &table.indexes[index];
             let mut expected = group.reader();
-            let value_of = |term: &str| {
-                let (term, default) = IndexTerm::split_default(term);
-                let term = IndexTerm::parse(term);
-                let value = term.of(values[table.column(term.column())]);
-                default.filter(|_| value == Value::Null).map_or(value, Value::Int)
-            };
-            let same = |term: &&str| value_of(term) == expected.value().expect("as long as the group");
-            let is_there = |term: &str| value_of(term) != Value::Null;
+            let value_of = |term| table.term(term).of(Row(row));
+            let same = |term: &&'static str| value_of(term) == expected.value().expect("as long as the group");
+            let is_there = |term| value_of(term) != Value::Null;
             if !index.group.iter().all(same) || !index.present.is_none_or(is_there) {
                 return None;
             }

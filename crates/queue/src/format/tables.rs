@@ -3,7 +3,7 @@
 //! A live task has one row, and a second row for its payload, which is written once. An ended task has one row in a
 //! slice of its table. If its payload has a row already, the storage leaves it there.
 
-use base::rows::{Column, Index as RowIndex, IndexTerm, RowWriter, Schema, Table, TableId, Value, View};
+use base::rows::{Column, Index as RowIndex, RowWriter, Schema, Table, TableId, Value, View};
 
 use crate::types::options::TaskMetadata;
 use crate::types::task_state::State;
@@ -73,7 +73,7 @@ const BY_OUTERMOST: RowIndex =
     RowIndex { name: "outermost", group: &[OUTERMOST], order: None, present: Some(OUTERMOST) };
 /// The label by which clients find the task of a Celery call.
 pub(crate) const CALL_LABEL: &str = "celery.id";
-const CALL: &str = r#"options: text after "celery.id":""#;
+const CALL: &str = r#"options: 64 after "celery.id":" up to a quote"#;
 const BY_CALL: RowIndex = RowIndex { name: "call", group: &[CALL], order: None, present: Some(CALL) };
 /// The expiry precedes the labels, which can have the same name. The other two only show that a task has such a key.
 const EXPIRY: &str = r#"options: number after "expiresAt":"#;
@@ -95,7 +95,7 @@ const OF_BATCHES: &[RowIndex] = &[BY_TENANT, RowIndex { name: "created", group: 
 pub(crate) fn call_group(id: &str) -> Vec<u8> {
     let options = TaskMetadata { labels: [(CALL_LABEL.into(), id.into())].into(), ..TaskMetadata::default() }.to_json();
     let mut group = Vec::new();
-    RowWriter::new(&mut group).value(IndexTerm::parse(CALL).of(Value::Text(&options)));
+    RowWriter::new(&mut group).value(TABLES[0].term(CALL).of_value(Value::Text(&options)));
     group
 }
 

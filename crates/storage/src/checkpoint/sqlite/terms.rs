@@ -16,11 +16,13 @@ fn value(term: &str, of: &str) -> String {
     if let (term, Some(default)) = IndexTerm::split_default(term) {
         return format!("ifnull({}, {default})", value(term, of));
     }
+    if let (term, true) = IndexTerm::split_quote(term) {
+        return format!(r#"substr({0}, 1, instr({0} || '"', '"') - 1)"#, value(term, of));
+    }
     match IndexTerm::parse(term) {
         IndexTerm::Column(column) => format!("{of}{column}"),
         IndexTerm::Excerpt(excerpt) => text(excerpt, of),
         IndexTerm::Number(excerpt) => format!("CAST({} AS INTEGER)", text(excerpt, of)),
-        IndexTerm::Text(excerpt) => format!(r#"substr({0}, 1, instr({0} || '"', '"') - 1)"#, text(excerpt, of)),
     }
 }
 
@@ -36,9 +38,7 @@ pub(super) fn presence(index: &Index, of: &str) -> Option<String> {
     let has_value = format!("{of}{} IS NOT NULL", term.column());
     Some(match term {
         IndexTerm::Column(_) => has_value,
-        IndexTerm::Excerpt(excerpt) | IndexTerm::Text(excerpt) => {
-            format!("{has_value} AND {} > 0", position(excerpt, of))
-        }
+        IndexTerm::Excerpt(excerpt) => format!("{has_value} AND {} > 0", position(excerpt, of)),
         IndexTerm::Number(excerpt) => {
             format!("{has_value} AND {} BETWEEN '0' AND '9'", text(Excerpt { length: 1, ..excerpt }, of))
         }
