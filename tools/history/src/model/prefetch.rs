@@ -41,6 +41,8 @@ impl<'a> Model<'a> {
             self.leave(key);
             let item = self.item(key);
             (item.attempts, item.error) = (item.attempts - 1, "LEASE_EXPIRED");
+            // The expiry may have passed during the lease.
+            self.expiries.extend(self.tasks[&key].options.expires_at.map(|time| (time.0, key)));
             self.return_to_queue(key, 0);
         }
         returns
