@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use base::ShardId;
 use base::machine::StateMachine;
 use queue::admission::{Level, Pressure, Shortage, admit};
+use queue::op::End;
 use queue::{Answer, Op, Outcome, Query, Rejection, codec};
 use replica::{Operations, Role, Unavailable};
 
@@ -40,6 +41,8 @@ fn decode(operation: &[u8]) -> Op<'_> {
 /// Whether a full cluster needs the operation to become empty. All results of simulated workers are small.
 fn drains(op: &Op<'_>) -> bool {
     match op {
+        // It stores a payload, and is admitted like saved state.
+        Op::EndAttempt { end: End::Resubmit { .. }, .. } => false,
         Op::Claim(_) | Op::Extend { .. } | Op::Progress { .. } | Op::EndAttempt { .. } => true,
         Op::BulkStep(step) => step.items.iter().all(|item| item.is_empty() || drains(&decode(item))),
         _ => matches!(op, Op::Cancel { .. } | Op::Delete(_) | Op::Discard(_) | Op::BulkStart(_)),
