@@ -17,7 +17,8 @@ fn expect((status, output): (i32, String), expected_status: i32, parts: &[&str])
 
 /// The tasks of a queue with their payloads, oldest first.
 fn tasks(server: &MemoryServer, queue: &str) -> Vec<Value> {
-    let path = format!("/v1/codeq/tasks?command={queue}&order=created&include=payload&limit=200");
+    let path =
+        format!("/v1/codeq/tasks?command={queue}&order=created&include=payload&limit=200&consistency=linearizable");
     let answer = crate::process::request(&server.url()["http://".len()..], &path, None, None).expect("it answers");
     answer.json()["tasks"].as_array().expect("it is a list").clone()
 }
