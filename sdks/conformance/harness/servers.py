@@ -9,6 +9,7 @@ import select
 import signal
 import socket
 import subprocess
+import tempfile
 import urllib.parse
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -25,10 +26,12 @@ class Server:
     def __init__(self, program: str, folder: Path, port: int, settings: list[str]) -> None:
         """Prepares a server; `start` starts it."""
         self.url = f"http://{LOOPBACK}:{port}"
+        # An earlier server can have had the same port.
+        folder = Path(tempfile.mkdtemp(dir=folder))
         self.log = folder / f"server-{port}.log"
         self.token = ""
         """The token of the runner's own requests, if the server requires one."""
-        self._arguments = [program, "serve", "--http-addr", f"{LOOPBACK}:{port}", "--data-dir", str(folder / f"data-{port}")]
+        self._arguments = [program, "serve", "--http-addr", f"{LOOPBACK}:{port}", "--data-dir", str(folder / "data")]
         self._arguments += ["--log-level", "warn", "--drain-delay", "0s", "--disk-low", "0", "--disk-critical", "0"]
         self._arguments += ["--queue-backoff-base", "100ms", "--queue-backoff-max", "5s", "--queue-lease-min", "500ms", *settings]
         self._process: subprocess.Popen[bytes] | None = None

@@ -1,7 +1,8 @@
 //! The tests of releases that do not run unchanged, each with its reason.
 //!
 //! A test that a change breaks belongs here only if it uses private names, expects a wrong result that the changelog
-//! lists as fixed, or contradicts a later release. Any other failure is a broken promise.
+//! lists as fixed, or contradicts a later release. Any other failure is a broken promise. A race in a test or in its
+//! servers is repaired here too.
 
 use std::path::Path;
 
@@ -41,6 +42,13 @@ const fn quoted_warning(release: &'static str) -> Exception {
     of(release, reason, &[("sdks/typescript/test/no-space.test.ts", CHANGE)])
 }
 
+const fn reused_port(release: &'static str, changes: &'static [(&'static str, Change)]) -> Exception {
+    let reason = "A new server opens the data of an earlier one, if it gets the same port.";
+    Exception { release: Some(release), with_released_sdk: true, reason, changes }
+}
+
+const OWN_DATA: Change = Replace("data-{port}", "data-{port}-{os.urandom(8).hex()}");
+
 #[rustfmt::skip]
 const EXCEPTIONS: &[Exception] = &[
     Exception {
@@ -65,6 +73,9 @@ const EXCEPTIONS: &[Exception] = &[
             ("sdks/typescript/test/package.test.ts", Remove),
         ],
     },
+    reused_port("0.5.0", &[("sdks/conformance/harness/servers.py", OWN_DATA)]),
+    reused_port("0.4.0", &[("sdks/conformance/harness.py", OWN_DATA)]),
+    reused_port("0.3.0", &[("sdks/conformance/harness.py", OWN_DATA)]),
     of("0.5.0", "It expects a refusal that has broken programs of 0.4.0. The SDK warns, unless it is `strict`.", &[
         ("sdks/python/tests/test_versions.py", Skip(&["test_a_record_is_not_replaced_by_its_defaults"])),
     ]),
