@@ -14,6 +14,14 @@ use crate::output::table::shortened;
 /// Minimum time before the first line in a file or a pipe, and between two lines.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
+const BAR_CELLS: u64 = 20;
+
+/// Draws a progress bar.
+pub(crate) fn bar(done: u64, total: u64) -> String {
+    let filled = done.min(total) * BAR_CELLS / total.max(1);
+    format!("[{:.<width$}]", "#".repeat(filled as usize), width = BAR_CELLS as usize)
+}
+
 /// The progress of one wait. Dropping it clears the line.
 pub(crate) struct Progress {
     /// The latest line in a file or a pipe, and its time.

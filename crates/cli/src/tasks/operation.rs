@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use crate::interrupt::Notice;
 use crate::output;
 use crate::output::escape::escaped_line;
-use crate::output::progress::Progress;
+use crate::output::progress::{Progress, bar};
 use crate::output::record::{Format, Record};
 use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
@@ -270,9 +270,8 @@ fn progress(operation: &Operation<String>) -> String {
     let (done, kind) = (operation.processed, cell(&operation.kind));
     match operation.estimated_total.filter(|total| *total > 0) {
         Some(total) => {
-            let share = (done.min(total) * 100 / total) as usize;
-            let bar: String = (0..20).map(|place| if place < share / 5 { '#' } else { '.' }).collect();
-            format!("{kind} [{bar}] {share:3} %, {done} of {total}")
+            let share = done.min(total) * 100 / total;
+            format!("{kind} {} {share:3} %, {done} of {total}", bar(done, total))
         }
         None => format!("{kind} {done} tasks"),
     }

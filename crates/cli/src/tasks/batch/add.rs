@@ -12,14 +12,13 @@ use serde_json::value::RawValue;
 use crate::exit::usage_error;
 use crate::interrupt::Notice;
 use crate::output;
-use crate::output::progress::Progress;
+use crate::output::progress::{Progress, bar};
 use crate::tasks::batch::definition::Queues;
 use crate::tasks::batch::show::{get, print_batch};
 use crate::tasks::batch::target::BatchArgs;
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::input::{read_document, read_stdin};
 use crate::tasks::records::args::RecordArgs;
-use crate::tasks::records::check::bar;
 
 /// Number of lines in a request without `--part-size`, and their size from which it takes no further one.
 const PART_LINES: u16 = 1_000;
@@ -118,7 +117,7 @@ pub(super) async fn add_parts<'a>(
         "the batch may have a part of the tasks; to continue, repeat the command with --idempotency-key {key}"
     ));
     while sent < total {
-        let bar = if args.lines { String::new() } else { bar(sent, total) };
+        let bar = if args.lines { String::new() } else { bar(sent, total) + " " };
         progress.show(&format!("adding tasks: {bar}{sent} of {total}"));
         let (mut part, mut bytes) = (Vec::new(), 0);
         while part.len() < part_size

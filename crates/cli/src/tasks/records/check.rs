@@ -10,7 +10,7 @@ use api::json::{DEPTH_MAX, is_too_deep};
 use serde_json::value::RawValue;
 
 use crate::output;
-use crate::output::progress::Progress;
+use crate::output::progress::{Progress, bar};
 use crate::tasks::disk_set::DiskSet;
 use crate::tasks::records::Record;
 use crate::tasks::records::args::RecordArgs;
@@ -29,8 +29,6 @@ const PROGRESS_RECORDS: u64 = 5_000;
 
 /// The levels that a request adds around a payload.
 const ENVELOPE: &str = "[[[";
-
-const BAR_CELLS: u64 = 20;
 
 /// Reads the whole input and prints the invalid records. `accept` has the rules of the command, and can replace the
 /// JSON of an entry.
@@ -68,7 +66,7 @@ pub(crate) fn check(
             }
         }
         if count % PROGRESS_RECORDS == 0 {
-            let bar = size.zip((&file).stream_position().ok()).map(|(size, read)| bar(read, size));
+            let bar = size.zip((&file).stream_position().ok()).map(|(size, read)| bar(read, size) + " ");
             progress.show(&format!("checking records: {}{count}", bar.unwrap_or_default()));
         }
     }
@@ -120,10 +118,4 @@ pub(crate) fn show_first(spool: Spool, task: impl Fn(&Entry) -> anyhow::Result<S
         total.min(SHOWN_TASKS as u64)
     ));
     Ok(())
-}
-
-/// Draws a progress bar, with a space after it.
-pub(crate) fn bar(done: u64, total: u64) -> String {
-    let filled = (done * BAR_CELLS / total.max(1)).min(BAR_CELLS) as usize;
-    format!("[{:<width$}] ", "#".repeat(filled), width = BAR_CELLS as usize)
 }

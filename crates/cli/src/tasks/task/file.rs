@@ -10,12 +10,12 @@ use serde_json::json;
 use crate::interrupt::Notice;
 use crate::output;
 use crate::output::fields::find;
-use crate::output::progress::Progress;
+use crate::output::progress::{Progress, bar};
 use crate::output::record::Format;
 use crate::remote::tokens::Side;
 use crate::remote::wording;
 use crate::tasks::call::CommandError;
-use crate::tasks::records::check::{bar, check, check_payload, show_first};
+use crate::tasks::records::check::{check, check_payload, show_first};
 use crate::tasks::records::fields::Columns;
 use crate::tasks::records::spool::{Entry, Spool};
 use crate::tasks::spelling::{CHECK_TIMEOUT, warn_if_similar};
@@ -110,7 +110,7 @@ async fn send(client: &Client, args: &CreateArgs, mut spool: Spool, counts: &mut
     let (producer, mut progress) = (client.producer(), Progress::new());
     while counts.all() < spool.total {
         progress.show(&format!(
-            "creating tasks: {}{} of {}",
+            "creating tasks: {} {} of {}",
             bar(counts.all(), spool.total),
             counts.all(),
             spool.total
