@@ -33,6 +33,9 @@ pub const LABELS_MAX: usize = 16;
 /// Maximum length of the value of a label, in bytes.
 pub const LABEL_VALUE_BYTES_MAX: usize = 128;
 
+/// Maximum length of an idempotency key, in bytes.
+pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 256;
+
 /// Maximum length of an ordering key or a fairness key, in bytes.
 pub const TASK_KEY_BYTES_MAX: usize = 128;
 

@@ -1,6 +1,7 @@
 //! A new task as a producer sends it, and its checks.
 
 use api::json::Seconds;
+use api::v1::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use api::v1::{CreateBody, Misplaced};
 use api::{ApiResult, Code, Problem};
 use base::ScheduleTime;
@@ -16,9 +17,6 @@ use crate::dialect;
 use crate::error::{MapField, invalid_body};
 use crate::options::RequestedOptions;
 use crate::warnings::Warnings;
-
-/// Maximum length of an idempotency key in bytes.
-const KEY_MAX: usize = 256;
 
 /// A new task that is not checked yet.
 #[derive(Default)]
@@ -155,7 +153,7 @@ fn check_key<'a>(of_task: Option<&'a str>, of_request: Option<&'a str>) -> ApiRe
         return bad("the header Idempotency-Key and the field idempotencyKey differ; send only one of them");
     }
     match of_task.or(of_request) {
-        Some(key) if key.len() > KEY_MAX => bad("the idempotency key must have at most 256 bytes"),
+        Some(key) if key.len() > IDEMPOTENCY_KEY_BYTES_MAX => bad("the idempotency key must have at most 256 bytes"),
         key => Ok(key),
     }
 }

@@ -1,6 +1,6 @@
 //! Takes the keys and the start time of a task from its record, and checks them by the rules of the server.
 
-use api::v1::limits::TASK_KEY_BYTES_MAX;
+use api::v1::limits::{IDEMPOTENCY_KEY_BYTES_MAX, TASK_KEY_BYTES_MAX};
 use client::NewTask;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -9,9 +9,6 @@ use crate::output;
 use crate::output::table::shortened;
 use crate::tasks::received::Members;
 use crate::tasks::records::args::RecordArgs;
-
-/// The server's limit for an idempotency key.
-const IDEMPOTENCY_KEY_BYTES_MAX: usize = 256;
 
 /// The fields that differ between the tasks of a file.
 #[derive(Default, Serialize, Deserialize)]
