@@ -54,7 +54,8 @@ fn a_schedule_loses_nothing_in_silence() {
     let fields = "--field timeZone,overlap,task.payload,task.labels,task.retry,task.priority";
     assert_eq!(
         said(&server, &format!("schedule edit report n --every 1h --label b:2 --backoff-max 9s {fields}")),
-        "Europe/Berlin\tskip\t12345678901234567890123\t{\"a\":\"1\",\"b\":\"2\"}\t{\"baseSeconds\":2,\"maxSeconds\":9}\t3"
+        "Europe/Berlin\tskip\t12345678901234567890123\t{\"a\":\"1\",\"b\":\"2\"}\t\
+         {\"baseSeconds\":2,\"maxSeconds\":9}\t3"
     );
     assert_eq!(said(&server, "schedule edit report n 7 --field intervalSeconds,task.payload"), "3600\t7");
     let replaced = said(&server, "schedule set report n --cron @weekly --priority 4");

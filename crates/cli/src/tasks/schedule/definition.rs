@@ -1,6 +1,5 @@
 //! `codeq schedule set` and `edit`. Both send a whole schedule; `edit` takes the rest of it from the stored one.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -16,11 +15,9 @@ use crate::output;
 use crate::tasks::call::{CommandError, print_warnings};
 use crate::tasks::input::read_json;
 use crate::tasks::options::TaskOptionArgs;
+use crate::tasks::received::Members;
 use crate::tasks::schedule::target::ScheduleArgs;
 use crate::tasks::spelling::warn_if_similar;
-
-/// The members of a JSON object. Their values keep their bytes.
-type Members = BTreeMap<String, Box<RawValue>>;
 
 /// The members of a schedule that define it, besides `task` and the one that says when it runs.
 const OPTIONS: [&str; 7] = ["timeZone", "missed", "overlap", "batch", "startAt", "endAt", "countsFromStart"];
