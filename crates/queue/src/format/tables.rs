@@ -95,7 +95,7 @@ const OF_BATCHES: &[RowIndex] = &[BY_TENANT, RowIndex { name: "created", group: 
 pub(crate) fn call_group(id: &str) -> Vec<u8> {
     let options = TaskMetadata { labels: [(CALL_LABEL.into(), id.into())].into(), ..TaskMetadata::default() }.to_json();
     let mut group = Vec::new();
-    RowWriter::new(&mut group).value(TABLES[0].term(CALL).of_value(Value::Text(&options)));
+    RowWriter::new(&mut group).value(TABLES[usize::from(LIVE)].term(CALL).of_value(Value::Text(&options)));
     group
 }
 
