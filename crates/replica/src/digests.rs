@@ -46,6 +46,20 @@ impl DigestLog {
     /// Records an entry that has moved the lease clock from `before` to `after`.
     pub(crate) fn on_applied(&mut self, index: Index, [before, after]: [LeaseTime; 2], digest: Option<u64>) {
         if let Some(digest) = digest.filter(|_| before.0 / INTERVAL.0 != after.0 / INTERVAL.0) {
+            self.keep(index, digest);
+        }
+    }
+
+    /// Keeps the last of the `own` digests if a member that disputes the state has that entry too. It can be their only
+    /// common entry, and the dispute must not end when the next one is applied.
+    pub(crate) fn on_disputed(&mut self, own: &Digests, theirs: &Digests) {
+        if let Some((index, digest)) = own.last_key_value().filter(|(index, _)| theirs.contains_key(index)) {
+            self.keep(*index, *digest);
+        }
+    }
+
+    fn keep(&mut self, index: Index, digest: u64) {
+        if self.0.front() != Some(&(index, digest)) {
             self.0.truncate(KEPT - 1);
             self.0.push_front((index, digest));
         }
@@ -95,5 +109,18 @@ mod tests {
         for members in [&[(5, 7), (5, 8)][..], &[(5, 7), (5, 8), (5, 9)], &[(5, 7), (5, 8), (6, 8), (5, 8)]] {
             assert_eq!(compared(members), Comparison::Disputed { with: 2 }, "{members:?}");
         }
+    }
+
+    #[test]
+    fn a_dispute_about_the_last_entry_outlasts_the_next_one() {
+        let (mut log, theirs) = (DigestLog::default(), Digests::from([(Index(5), 8)]));
+        log.on_applied(Index(2), [LeaseTime(0), LeaseTime(1_000)], Some(3));
+        for _ in 0..KEPT {
+            log.on_disputed(&log.with_last(Index(5), Some(7)), &theirs);
+        }
+        let own = log.with_last(Index(6), Some(9));
+        assert_eq!(own, Digests::from([(Index(2), 3), (Index(5), 7), (Index(6), 9)]));
+        let group = Configuration { voters: vec![1, 2, 3], ..Configuration::default() };
+        assert_eq!(compare(1, &own, &[(2, &theirs)].into(), &group), Comparison::Disputed { with: 2 });
     }
 }

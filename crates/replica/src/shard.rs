@@ -433,7 +433,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if !self.is_outvoted() {
             let group = &self.members.configuration;
             let others: BTreeMap<_, _> = group.members().into_iter().filter_map(|id| Some((id, of(id)?))).collect();
-            self.comparison = compare(self.config.id, &self.digests(), &others, group);
+            let own = self.digests();
+            self.comparison = compare(self.config.id, &own, &others, group);
+            if let Comparison::Disputed { with } = self.comparison {
+                self.digests.on_disputed(&own, others[&with]);
+            }
         }
     }
 

@@ -308,10 +308,12 @@ fn a_new_member_does_not_decide_a_dispute() {
     nodes.push(three.start(2, &["--initial-cluster", &three.list()]));
     eventually("the new member is admitted", || three.members(1).to_string().contains("learner\"").then_some(()));
     // A snapshot and the vote would take about two seconds.
-    std::thread::sleep(std::time::Duration::from_secs(5));
-    for addr in [three.addr(0), three.addr(1)] {
-        assert!(ask(&addr, "/cluster/alarms", None).body.contains("replicas-differ"));
-        assert!(ask(&addr, "/metrics", None).body.contains("codeq_rebuilds_total 0"));
+    for _ in 0..50 {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        for addr in [three.addr(0), three.addr(1)] {
+            assert!(ask(&addr, "/cluster/alarms", None).body.contains("replicas-differ"));
+            assert!(ask(&addr, "/metrics", None).body.contains("codeq_rebuilds_total 0"));
+        }
     }
 }
 
