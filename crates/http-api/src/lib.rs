@@ -23,6 +23,7 @@ mod open_dashboards;
 mod openapi;
 mod path;
 mod pending_bodies;
+mod prefer;
 mod queues;
 mod read_request;
 mod reads;

@@ -20,6 +20,7 @@ use sha2::{Digest, Sha256};
 use transport::{Body, Pieces};
 
 use crate::pending_bodies::UNCOUNTED_MAX;
+use crate::prefer::Return;
 
 /// An HTTP response with a body.
 pub(crate) type HttpResponse = Response<Body>;
@@ -31,6 +32,7 @@ const CODEQ_CONSISTENCY: HeaderName = HeaderName::from_static("codeq-consistency
 const CODEQ_LAST_CONTACT: HeaderName = HeaderName::from_static("codeq-last-contact-ms");
 const CODEQ_MISSING: HeaderName = HeaderName::from_static("codeq-missing");
 const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
 const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+json");
@@ -45,6 +47,7 @@ const TAR: HeaderValue = HeaderValue::from_static("application/x-tar");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
+const MINIMAL: HeaderValue = HeaderValue::from_static("return=minimal");
 const STALE: HeaderValue = HeaderValue::from_static("stale");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 /// The supported authentication schemes. For `Basic`, a browser prompts its user for a password, which is the token.
@@ -57,6 +60,7 @@ const BEARER_REFUSED: HeaderValue = HeaderValue::from_static("Bearer realm=\"cod
 pub(crate) struct Reply {
     status: u16,
     kind: Kind,
+    form: Return,
     body: Vec<u8>,
     positions: Vec<Position>,
     /// Boxed, because a response is moved many times on its way to the connection.
@@ -190,7 +194,7 @@ impl Reply {
     }
 
     fn new(status: u16, kind: Kind, body: Vec<u8>) -> Reply {
-        Reply { status, kind, body, positions: Vec::new(), rare: None }
+        Reply { status, kind, form: Return::Representation, body, positions: Vec::new(), rare: None }
     }
 
     fn long(kind: Kind, pieces: Pieces) -> Reply {
@@ -218,6 +222,12 @@ impl Reply {
     /// Marks the response as a replay: it shows the task that an earlier request created.
     pub(crate) fn replayed(mut self) -> Reply {
         self.rare().replayed = true;
+        self
+    }
+
+    /// States the form of the body, so that the response confirms a preference of the client.
+    pub(crate) fn in_form(mut self, form: Return) -> Reply {
+        self.form = form;
         self
     }
 
@@ -323,6 +333,9 @@ impl Reply {
         }
         if !self.positions.is_empty() {
             headers.insert(CODEQ_POSITION, joined(&self.positions));
+        }
+        if self.form == Return::Minimal {
+            headers.insert(PREFERENCE_APPLIED, MINIMAL);
         }
         if let Some(rare) = self.rare {
             rare.add_to(&mut response);

@@ -15,6 +15,7 @@ use service::filter::unknown_parameter;
 use service::schedules::{ScheduleRef, Schedules, StoredSchedule, redact};
 
 use crate::call::Call;
+use crate::prefer::Return;
 use crate::reads::{check_parameters, list_id, next_page, page_request, read_options, reply};
 use crate::redirect::Redirects;
 use crate::reply::Reply;
@@ -169,5 +170,5 @@ async fn run(
     if let (CreateResult::New(new), Some(options)) = (&result, &mut task.options) {
         Arc::make_mut(options).resolve_batch(new.id);
     }
-    Ok(created(&task, position, &result, &call.warnings))
+    Ok(created(&task, position, &result, Return::Representation, &call.warnings))
 }

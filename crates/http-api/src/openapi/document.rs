@@ -132,6 +132,10 @@ fn responses(route: &Route, schemas: &mut Schemas) -> Value {
                 response["content"] = problem.clone();
             }
         }
+        if route.query.contains(&"prefer") {
+            let about = "`return=minimal`, if the response has the form that the header `Prefer` asks for.";
+            response["headers"] = json!({"Preference-Applied": {"description": about, "schema": {"type": "string"}}});
+        }
         let Some((media_type, schema)) = content(body, schemas) else { continue };
         if route.path.starts_with("/v1/codeq") && matches!(body, ResponseBody::Json(_)) {
             schemas.allow_warnings(&schema);

@@ -172,6 +172,11 @@ fn named(key: &str) -> Vec<Value> {
             let about = "The id of the leased task whose work this continues, a space, and its lease token.";
             vec![header("Codeq-Successor-Of", text(), about)]
         }
+        "prefer" => {
+            let about = "With `return=minimal` (RFC 7240), the response omits the `payload` of each new task, or each \
+                         `result` that the request contains. A task of an earlier request keeps its payload.";
+            vec![header("Prefer", text(), about)]
+        }
         "deletionPolicy" => {
             let mut required = query("deletionPolicy", choice(&["Delete"]), "Confirms the deletion.");
             required["required"] = json!(true);

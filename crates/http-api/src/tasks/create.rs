@@ -21,6 +21,7 @@ use service::wire;
 
 use crate::call::Call;
 use crate::headers;
+use crate::prefer::Return;
 use crate::redirect::Redirects;
 use crate::reply::Reply;
 use crate::route::Route;
@@ -33,7 +34,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("createTask", "Create a task")
         .large_body()
         .quota(Quota::CreateTask)
-        .query(&["successor"])
+        .query(&["successor", "prefer"])
         .takes::<CreateBody<'_>>()
         .returns::<Task<'_>>(202),
         Route::new(Method::POST, "/v1/codeq/tasks/batch", Action::Create, |ctx, call, _| {
@@ -42,7 +43,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("createTasks", "Create several tasks")
         .large_body()
         .quota(Quota::CreateTask)
-        .query(&["successor"])
+        .query(&["successor", "prefer"])
         .takes::<CreateBatchBody<'_>>()
         .returns::<CreatedTasks<'_>>(200),
     ]
@@ -59,15 +60,21 @@ async fn create(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> Ap
     redirects.check(call, creator.shards_of(&create))?;
     let create = creator.succession(call.caller(), successor_of(call)).await.mark(create);
     let (position, result) = creator.create(call.caller(), &create).await?;
-    Ok(created(&create, position, &result, &call.warnings))
+    Ok(created(&create, position, &result, Return::of(&call.head.headers), &call.warnings))
 }
 
 /// Returns the reply to the creation of one task.
-pub(crate) fn created(create: &Create<'_>, position: Position, result: &CreateResult, warnings: &Warnings) -> Reply {
+pub(crate) fn created(
+    create: &Create<'_>,
+    position: Position,
+    result: &CreateResult,
+    form: Return,
+    warnings: &Warnings,
+) -> Reply {
     result.warn_of_values(create, warnings);
-    let CreatedTask { task, replayed } = created_task(create, result);
+    let CreatedTask { task, replayed } = created_task(create, result, form);
     let reply = Reply::json(202, |out| task.write(out)).at(position);
-    if replayed { reply.replayed() } else { reply }
+    if replayed { reply.replayed() } else { reply.in_form(form) }
 }
 
 async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
@@ -120,14 +127,23 @@ async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Cal
         };
         outcomes.push(outcome.await);
     }
-    let results = outcomes.iter().map(|outcome| Item::of(outcome, |(create, result)| created_task(create, result)));
+    let form = Return::of(&call.head.headers);
+    let results =
+        outcomes.iter().map(|outcome| Item::of(outcome, |(create, result)| created_task(create, result, form)));
     let body = CreatedTasks { results: results.collect() };
-    Ok(Reply::json(200, |out| body.write(out)).at_all(submitted.positions))
+    Ok(Reply::json(200, |out| body.write(out)).in_form(form).at_all(submitted.positions))
 }
 
-fn created_task<'a>(create: &'a Create<'_>, result: &'a CreateResult) -> CreatedTask<'a> {
+/// An earlier task keeps its payload in either form, because that payload may differ from the one in the request.
+fn created_task<'a>(create: &'a Create<'_>, result: &'a CreateResult, form: Return) -> CreatedTask<'a> {
     match result {
-        CreateResult::New(created) => CreatedTask { task: wire::created(create, created), replayed: false },
+        CreateResult::New(created) => {
+            let mut task = wire::created(create, created);
+            if form == Return::Minimal {
+                task.payload = None;
+            }
+            CreatedTask { task, replayed: false }
+        }
         CreateResult::Replayed(first) => CreatedTask { task: wire::task(first), replayed: true },
     }
 }

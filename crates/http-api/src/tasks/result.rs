@@ -19,6 +19,7 @@ use service::report::{KeptDetails, Lease, Report, Reporting, Reports, TaskResult
 use service::wire;
 
 use crate::call::Call;
+use crate::prefer::Return;
 use crate::redirect::Redirects;
 use crate::reply::Reply;
 use crate::route::Route;
@@ -31,6 +32,7 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("submitResult", "Submit a result")
         .large_body()
+        .query(&["prefer"])
         .takes::<ResultBody<'_>>()
         .returns::<Submitted<'_>>(200),
         Route::new(Method::POST, "/v1/codeq/tasks/batch/results", Action::Complete, |ctx, call, _| {
@@ -38,6 +40,7 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("submitResults", "Submit several results")
         .large_body()
+        .query(&["prefer"])
         .takes::<ResultBatchBody<'_>>()
         .returns::<SubmittedResults<'_>>(200),
     ]
@@ -53,16 +56,17 @@ struct Echo<'a> {
 }
 
 impl Echo<'_> {
-    fn submitted(&self, end: AttemptEnd) -> Submitted<'_> {
+    fn submitted(&self, end: AttemptEnd, form: Return) -> Submitted<'_> {
         let task_id = Id::new(self.id.text());
         let AttemptEnd::Finished { at, attempt } = end else {
             return Submitted::Nacked(Nacked { task_id: Some(task_id), ..nacked(end) });
         };
         let is_failure = self.body.status.as_deref() == Some(ResultStatus::Failed.name());
+        let is_omitted = form == Return::Minimal && self.body.result.is_some();
         Submitted::Finished(ResultRecord {
             task_id,
             status: if is_failure { ResultStatus::Failed } else { ResultStatus::Completed },
-            result: self.result.map(RawJson),
+            result: self.result.filter(|_| !is_omitted).map(RawJson),
             error: self.body.error.as_deref().unwrap_or_default(),
             error_type: self.details.kind,
             error_stack: &self.details.stack,
@@ -82,7 +86,8 @@ async fn submit_one(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<R
     }
     let (report, echo) = check(reporting, call, id, &body);
     let (position, end) = reporting.submit(&call.principal, report).await?;
-    Ok(Reply::json(200, |out| echo.submitted(end).write(out)).at(position))
+    let form = Return::of(&call.head.headers);
+    Ok(Reply::json(200, |out| echo.submitted(end, form).write(out)).in_form(form).at(position))
 }
 
 async fn submit_several(reporting: &Reporting, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
@@ -111,15 +116,16 @@ async fn submit_several(reporting: &Reporting, redirects: &Redirects, call: &Cal
     }
     redirects.check(call, reports.shards())?;
     let (positions, answers) = reporting.submit_several(&call.principal, reports).await?;
+    let form = Return::of(&call.head.headers);
     let results = items.iter().zip(&echoes).zip(&answers).map(|((item, echo), answer)| {
         let outcome = Item::of(&answer.result, |(_, end)| {
             let echo = echo.as_ref().expect("a result that was submitted has passed its checks");
-            SubmittedResult { result: echo.submitted(*end) }
+            SubmittedResult { result: echo.submitted(*end, form) }
         });
         TaskItem { task_id: item.task_id.as_deref().unwrap_or_default(), outcome }
     });
     let body = SubmittedResults { results: results.collect() };
-    Ok(Reply::json(200, |out| body.write(out)).at_all(positions))
+    Ok(Reply::json(200, |out| body.write(out)).in_form(form).at_all(positions))
 }
 
 fn check<'a>(

@@ -37,6 +37,7 @@ mod life;
 mod limits;
 mod lists;
 mod metrics;
+mod minimal;
 mod operator;
 mod operators;
 mod paging;
