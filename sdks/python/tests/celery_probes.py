@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import signal
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -166,6 +167,26 @@ class InPairs(Task):
 @app.task(name="pair", base=InPairs)
 def pair(_: str) -> None:
     pass
+
+
+@app.task(name="retry_and_stop", bind=True)
+def retry_and_stop(self: Task, how: str, _padding: str = "") -> int:
+    """Does not end after its retry."""
+    record(f"{self.request.id}:{self.request.retries}")
+    if not self.request.retries:
+        try:
+            self.retry(countdown=0.2, throw=how == "hang")
+        finally:
+            record(f"{self.request.id}:retried")
+            if how == "hang":
+                time.sleep(3600)
+            elif how == "exit":
+                sys.exit(1)
+            os.kill(0 if how == "kill worker" else os.getpid(), signal.SIGKILL)
+    return int(self.request.retries)
+
+
+app.task(name="retry_and_stop_late", bind=True, acks_late=True, reject_on_worker_lost=True)(retry_and_stop.run.__func__)
 
 
 @app.task(name="retry_and_fail", bind=True)

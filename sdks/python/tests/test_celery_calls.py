@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -181,6 +182,36 @@ def test_an_unknown_task_ends_its_chain(site: Site) -> None:
 def test_a_failure_after_a_retry_leaves_no_failed_task(site: Site) -> None:
     result = site.celery.send_task("retry_and_fail")
     until(lambda: states(site, result) == ["COMPLETED"] * 2, "both tasks are completed")
+
+
+def assert_retried_once(site: Site, result: Any) -> None:
+    until(lambda: site.celery.AsyncResult(result.id).successful(), "the retry succeeds")
+    assert set(states(site, result)) == {"COMPLETED"}
+    assert [run for run in site.runs() if result.id in run] == [f"{result.id}:{run}" for run in ("0", "1", "retried")]
+
+
+@pytest.mark.parametrize("name", ["retry_and_stop", "retry_and_stop_late"])
+@pytest.mark.parametrize("how", ["hang", "kill process", "exit"])
+def test_a_retry_survives_the_end_of_its_process(site: Site, name: str, how: str) -> None:
+    assert_retried_once(site, site.call(name, how, time_limit=LEASE / 4).delay())
+
+
+def test_a_retry_that_is_too_large_to_save_is_sent_at_once(site: Site) -> None:
+    result = site.call("retry_and_stop", "hang", "x" * 100_000, time_limit=LEASE / 4).delay()
+    assert_retried_once(site, result)
+    assert len(site.tasks(result)) == 1
+
+
+@pytest.mark.parametrize("how", ["kill worker", "hang"])
+def test_a_retry_survives_a_lost_worker_and_a_cold_shutdown(server: Server, tmp_path: Path, how: str) -> None:
+    site = Site([server], tmp_path, broker_transport_options={"lease": LEASE / 4})
+    result = site.call("retry_and_stop", how).delay()
+    with site.worker("--concurrency=1") as worker:
+        until(lambda: len(site.runs()) == 2, "the function has retried")
+        worker.send_signal(signal.SIGQUIT)
+        worker.wait(LONGEST)
+    with site.worker("--concurrency=1"):
+        assert_retried_once(site, result)
 
 
 def test_tasks_with_their_own_strategy_end(server: Server, tmp_path: Path) -> None:

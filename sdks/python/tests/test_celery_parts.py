@@ -170,6 +170,11 @@ def test_a_program_that_takes_only_a_url(servers: Run, server: Server) -> None:
     subprocess.run([sys.executable, "-m", "codeq.celery", script, url_of(server)], check=True)
 
 
+def test_the_program_celery_needs_only_a_url(server: Server, queue: str) -> None:
+    subprocess.run([sys.executable, "-m", "celery", "-b", url_of(server), "call", "a", "--queue", queue], check=True)
+    assert Codeq(server.url).queues.get(queue).ready == 1
+
+
 def test_an_older_server_only_lacks_broadcasts(servers: Run, caplog: pytest.LogCaptureFixture) -> None:
     with servers.scene("older"):
         proxy = servers.proxy(servers.server, lambda call: problem(404, "route_not_found") if "channels" in call.path else PASS)

@@ -178,13 +178,13 @@ def progress(calls: Calls, task: Task, percent: float, text: str) -> Flow[bool]:
     return bool(answer.json().get("cancelRequested"))
 
 
-def save_request(task: Task, name: str, text: bytes) -> Request:
+def save_request(task_id: str, lease_token: str | None, name: str, text: bytes) -> Request:
     """Returns the request that saves the JSON `text` in the state of a claimed task."""
     if (size := len(name.encode()) + len(text)) > STATE_MAX:
         # A server may close the connection before it has read a large body.
         raise Refused(Problem(413, STATE_TOO_LARGE, f"the value has {size} bytes, the limit is {STATE_MAX}", definite=True))
-    body = b'{"leaseToken":%b,"state":{%b:%b}}' % (dump(task.lease_token), dump(name), text)
-    return post(f"tasks/{quote(task.id, safe='')}/save", body)
+    body = b'{"leaseToken":%b,"state":{%b:%b}}' % (dump(lease_token), dump(name), text)
+    return post(f"tasks/{quote(task_id, safe='')}/save", body)
 
 
 def log(calls: Calls, task: Task, piece: Piece) -> Flow[None]:

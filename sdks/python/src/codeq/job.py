@@ -248,7 +248,7 @@ class Job:
         except (TypeError, ValueError) as error:
             raise Fail(f"cannot save {name!r}: {error}") from error
         try:
-            yield from self._call(attempts.save_request(self.task, name, text))
+            yield from self._call(attempts.save_request(self.task.id, self.task.lease_token, name, text))
         except Refused as refusal:
             if refusal.code == attempts.STATE_TOO_LARGE:
                 raise Fail(f"cannot save {name!r}: {refusal}") from refusal

@@ -13,20 +13,16 @@ One call is one task. Reading order:
 """
 
 from celery.signals import celeryd_after_setup, task_postrun, task_received
-from kombu.transport import TRANSPORT_ALIASES
 
 from .backend import Backend
 from .identity import note_worker
 from .outcomes import watch
 from .retries import on_postrun
 from .scheduled import extend_command
-from .settings import SCHEMES
 from .transport import Transport
 
 __all__ = ["Backend", "Transport"]
 
-# When kombu turns to the next of several URLs, it finds the transport by the scheme.
-TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, "codeq.celery:Transport"))
 task_received.connect(watch)
 task_postrun.connect(on_postrun)
 celeryd_after_setup.connect(note_worker)

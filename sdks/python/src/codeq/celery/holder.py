@@ -86,6 +86,8 @@ class Delivery:
     """Whether Celery has stored that failure."""
     crash: Report | None = None
     """The outcome if the task has ended with its process, and Celery returns the message. It uses an attempt."""
+    before_close: Callable[[], object] | None = None
+    """Is called if the channel closes while the function runs."""
 
     @property
     def task(self) -> Task:
@@ -185,6 +187,9 @@ class Holder:
         """Ends all leases and the thread. Does nothing in a forked process, where the leases still belong to the parent."""
         atexit.unregister(self.close)
         if self._is_running:
+            for delivery in list(self._open):
+                if delivery.before_close:
+                    delivery.before_close()
             self._wait_for(self._close())
             self._soon(self._loop.stop)
             self._is_closed = True
@@ -427,4 +432,5 @@ class Holder:
             await self._client._transport.adrive(attempts.release(self._client._calls, task, 0))
 
     async def _save(self, task: Task, name: str, value: object) -> None:
-        await self._client._transport.adrive(self._client._calls.call(attempts.save_request(task, name, dump(value))))
+        request = attempts.save_request(task.id, task.lease_token, name, dump(value))
+        await self._client._transport.adrive(self._client._calls.call(request))

@@ -14,6 +14,7 @@ from celery import states
 from celery.exceptions import Ignore, Retry, Terminated, TimeLimitExceeded, WorkerLostError
 from celery.worker.state import task_ready
 
+from ..app import Codeq
 from ..attempts import Report
 from ..causes import describe
 from ..convert import dump
@@ -21,7 +22,7 @@ from .ends import BY_WORKER, REVOKED, earlier_success
 from .holder import Delivery
 from .messages import printable
 from .publishing import ATTEMPT, LEASE, QUEUE, caller
-from .retries import SENT, Sent, send_retries
+from .retries import SENT, Sent, send_kept, send_left, send_saved
 from .transport import Message, reason_of_discard
 
 log = logging.getLogger("codeq")
@@ -44,6 +45,7 @@ class Watched:
         """The request keeps this object."""
         self._request, self._plain, self._delivery = request, type(request), delivery
         self._holder, self._task = delivery.holder, delivery.task
+        self._transport = request.message.channel.connection
         delivery.has_own_strategy = not caller("celery.worker.strategy", "task_message_handler")
         delivery.request = request
         # Every pool passes this dictionary to the process or thread that runs the task.
@@ -68,7 +70,9 @@ class Watched:
         request, delivery = self._request, self._delivery
         if delivery.has_started:
             return bool(self._plain.revoked(request))
-        if delivery.follows_failure and self._has_succeeded():
+        if sent := send_left(self._task, self._transport):
+            self._holder.note(delivery, sent.report(self._task))
+        elif delivery.follows_failure and self._has_succeeded():
             self._holder.note(delivery, Report(self._task, result=dump({"returned": "in an earlier attempt"})))
         elif self._plain.revoked(request):
             self._holder.cancel(delivery, reason_of_discard(request.request_dict))
@@ -102,6 +106,8 @@ class Watched:
 
     def on_accepted(self, *arguments: Any, **options: Any) -> Any:
         """The function starts."""
+        # In an outage the lease expires, and the next worker finds the retry.
+        self._delivery.before_close = lambda: self._rescue_retry(self._transport.hasty_producer)
         self._holder.note_start(self._delivery, acknowledges=not self._request.task.acks_late)
         return self._plain.on_accepted(self._request, *arguments, **options)
 
@@ -114,6 +120,7 @@ class Watched:
     def on_success(self, outcome: Any, **options: Any) -> Any:
         """The function has returned or raised."""
         has_failed, shown, runtime = outcome
+        self._delivery.before_close = None
         if runtime is None and self._request._already_revoked:  # gevent has killed the greenlet.
             self._holder.cancel(self._delivery, REVOKED)
         elif not has_failed:
@@ -129,17 +136,19 @@ class Watched:
         if has_crashed:
             delivery.crash = self._failure(error, info.traceback, retry=True)
         sent: Sent | None = getattr(info, SENT, None)
+        if (has_crashed or isinstance(error, Terminated)) and not sent:
+            sent = self._rescue_retry(self._transport.patient_producer)
+        delivery.before_close = None
         try:
             return self._plain.on_failure(request, info, *arguments, **options)
         finally:
             if has_crashed:
-                sent = send_retries(request._context, Retry(exc=error, when=request.task.default_retry_delay), info.traceback)
+                retry = Retry(exc=error, when=request.task.default_retry_delay)
+                sent = send_kept(request._context, retry, info.traceback) or sent
             if sent and sent.has_ended:
                 self._holder.forget(delivery)
-            elif sent and sent.error:
-                self._holder.note(delivery, Report(self._task, error=f"{BY_WORKER}cannot retry the task: {sent.error}"))
             elif sent:
-                self._holder.note(delivery, Report(self._task, result=dump({"retried": "as a new task"})))
+                self._holder.note(delivery, sent.report(self._task))
             elif request._already_revoked and (has_crashed or isinstance(error, Terminated)):
                 self._holder.cancel(delivery, REVOKED)
             else:
@@ -152,10 +161,19 @@ class Watched:
         why = f"TimeLimitExceeded: the task has reached its time limit of {timeout:g} s"
         failure = self._delivery.failure = Report(self._task, error=why)
         self._delivery.crash = Report(self._task, error=why, retry=True)
+        self._rescue_retry(self._transport.patient_producer)
         try:
             return self._plain.on_timeout(self._request, soft, timeout)
         finally:
             self._holder.note(self._delivery, failure)
+
+    def _rescue_retry(self, client: Codeq) -> Sent | None:
+        """Sends the retry of a function that will not end, and ends its task before Celery can return the message."""
+        is_running, self._delivery.before_close = bool(self._delivery.before_close), None
+        sent = send_saved(self._task, self._transport, client) if is_running and not self._request._already_revoked else None
+        if sent:
+            self._holder.note(self._delivery, sent.report(self._task))
+        return sent
 
     def _failure(self, error: BaseException, traceback: str, *, retry: bool = False) -> Report:
         if isinstance(error, Ignore):

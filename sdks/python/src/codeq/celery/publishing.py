@@ -24,7 +24,7 @@ STEPS = {
     ("celery.app.task", "add_to_chord"),
     ("celery.backends.base", "_call_task_errbacks"),
     ("codeq.celery.backend", "on_chord_part_return"),
-    ("codeq.celery.retries", "send_retries"),
+    ("codeq.celery.retries", "_send"),
 }
 """The functions that continue a workflow, by module and name. The end of a task's function does so too."""
 

@@ -15,13 +15,13 @@ from urllib.parse import unquote, urlsplit
 from celery.exceptions import ImproperlyConfigured
 
 from ..app import Codeq
+from ..celery_schemes import SCHEMES
 from ..errors import Refused
 from .order import STRATEGIES
 from .repeats import OUTAGE_MAX, CeleryCalls
 
 log = logging.getLogger("codeq")
 
-SCHEMES = {"codeq": "http", "codeqs": "https"}
 OF_KOMBU = {
     "max_retries",
     "interval_start",

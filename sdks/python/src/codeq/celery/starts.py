@@ -55,7 +55,9 @@ class Start:
         """Reports the start, unless the server assumes it. The mark is such a report too."""
         self._cancel_timers()
         if is_marked:
-            self._after(REPORT_AFTER, lambda: save_request(self._task, STARTED, dump(self._task.attempts)))
+            self._after(
+                REPORT_AFTER, lambda: save_request(self._task.id, self._task.lease_token, STARTED, dump(self._task.attempts))
+            )
         elif self._is_prefetched:
             self._after(REPORT_AFTER, self._request)
         if limit := self._task.attempt_timeout:

@@ -106,7 +106,7 @@ class Channel(virtual.Channel):
             self._inplace_augment_message(message, exchange, routing_key)
             self.connection.broadcasts.publish(channel_of(exchange, routing_key), message)
             if exchange.endswith(".pidbox"):
-                client = self.connection._with_retries
+                client = self.connection.repeating_producer
                 cancel_revoked(client, Values(client, self.connection.settings.results_queue))
         elif is_routed_task and not self._lookup(exchange, routing_key):
             raise LookupError(f"no queue of task_queues is bound to the exchange {exchange!r} with the key {routing_key!r}")
@@ -134,7 +134,7 @@ class Channel(virtual.Channel):
         is_call = "task" in message["headers"]
         is_large = is_call and len(message["body"]) > PLAIN_MAX
         task = to_task(queue, compressed(message) if is_large and carries_workflow() else message, priority)
-        if is_call and retries.keep(task, message["headers"], self.connection._with_retries, self.connection.create_successor):
+        if is_call and retries.keep(task, message["headers"], self.connection):
             return
         if is_call and continues_workflow():
             self.connection.create_successor(task, lease_of(running_request()))
@@ -324,9 +324,9 @@ class Transport(virtual.Transport):
         if client.ssl:
             raise ImproperlyConfigured("broker_use_ssl does not apply to codeq; use codeqs:// and the transport option ssl_context")
         self.settings = Settings.read(client.alt or [client.hostname or ""], client.transport_options)
-        self._with_retries = self.settings.producer()
-        self._without_retries = dataclasses.replace(self.settings, retry_for=0).producer()
-        self._patient = self.settings.patient_producer()
+        self.repeating_producer = self.settings.producer()
+        self.hasty_producer = dataclasses.replace(self.settings, retry_for=0).producer()
+        self.patient_producer = self.settings.patient_producer()
         self._hub: Any = None
         self.broadcasts = Channels(self.settings)
         self.subscriptions: dict[str, dict[str, Subscription]] = {}
@@ -336,12 +336,17 @@ class Transport(virtual.Transport):
     @property
     def producer(self) -> Codeq:
         """The client for the call in progress."""
-        return self._without_retries if wants_retries() is False else self._with_retries
+        return self.hasty_producer if wants_retries() is False else self.repeating_producer
 
     def create_successor(self, task: NewTask, lease: str | None) -> None:
         """Creates a task that continues a workflow."""
-        if not is_void(self._with_retries):
-            create_successor(self.producer, Values(self._patient, self.settings.results_queue), task, lease)
+        if not is_void(self.repeating_producer):
+            create_successor(self.producer, Values(self.patient_producer, self.settings.results_queue), task, lease)
+
+    @functools.cached_property
+    def worker(self) -> Codeq:
+        """The client with a worker's token."""
+        return self.settings.worker()
 
     @functools.cached_property
     def inbox(self) -> Inbox[Delivery | Arrival | Exception]:
@@ -365,10 +370,12 @@ class Transport(virtual.Transport):
     def close_connection(self, connection: Any) -> None:
         """Closes the channels."""
         super().close_connection(connection)
-        self._with_retries.close()
-        self._without_retries.close()
-        self._patient.close()
+        self.repeating_producer.close()
+        self.hasty_producer.close()
+        self.patient_producer.close()
         self.broadcasts.client.close()
+        if worker := self.__dict__.pop("worker", None):
+            worker.close()
         self.subscriptions.clear()
         if inbox := self.__dict__.pop("inbox", None):
             if self._hub:
