@@ -16,7 +16,7 @@ from .convert import dump
 from .errors import Error
 from .function import Many, ManyDecorator, TaskDecorator, TaskFunction, TaskHandle
 from .hooks import Event, Middleware
-from .http import Http, Tokens
+from .http import Tokens
 from .options import NewTask, TaskOptions, WhenFull
 from .routes.base import both
 from .routes.batches import Batches
@@ -29,6 +29,7 @@ from .routes.quotas import Quotas
 from .routes.schedules import Schedules
 from .routes.tasks import Tasks
 from .routes.webhooks import Webhooks
+from .sharing import SharingHttp
 from .task import Task
 from .transport import Transport
 
@@ -105,7 +106,7 @@ class Codeq(Tasks):
         if isinstance(endpoints, str):
             endpoints = [each for each in endpoints.split(",") if each.strip()]
         self._calls = Calls(list(endpoints), timeout, retry_for)
-        self._transport: Transport = Http(Tokens(token, token_file), ssl_context, proxy)
+        self._transport: Transport = SharingHttp(Tokens(token, token_file), ssl_context, proxy)
         self.tasks: dict[str, TaskFunction[..., Any, Any]] = {}
         """The task functions by queue."""
         self._factory: Callable[[], Codeq] | None = None

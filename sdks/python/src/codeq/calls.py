@@ -72,6 +72,8 @@ class Request(NamedTuple):
     """Whether a redirect is an answer instead of an error."""
     final_codes: Collection[str] = ()
     """Codes that fail the call with `Refused` although a later attempt may succeed, because the caller repeats it."""
+    is_shareable: bool = False
+    """Whether the request creates one task, and its first attempt may share a request with those of other calls."""
 
 
 class Attempt(NamedTuple):
@@ -107,9 +109,13 @@ class Answer:
     """Whether an earlier attempt of the same call may have had an effect."""
     location: str | None = None
     stream: Stream | None = None
+    parsed: Any = None
+    """Takes the place of the body if the answer is part of a larger one, which is already parsed."""
 
     def json(self) -> Any:
         """Parses the body."""
+        if self.parsed is not None:
+            return self.parsed
         try:
             return json.loads(self.body.decode())
         except ValueError as error:
@@ -191,7 +197,7 @@ class Calls:
                 place, reply, tries = self.nodes.preferred, chosen, max(tries, count)
             else:
                 timeout = min(self.timeout + request.wait, max(end - time.monotonic(), ANSWER_MIN))
-                place, reply = chosen, (yield from self._attempt(chosen, request, timeout))
+                place, reply = chosen, (yield from self._attempt(chosen, request if tries == 1 else _unshared(request), timeout))
             if isinstance(reply, Answer) and reply.status < (400 if request.may_redirect else 300):
                 reply.maybe_done = maybe_done
                 self._is_outage = False
@@ -279,6 +285,11 @@ def post(path: str, body: bytes, **fields: Any) -> Request:
     """Returns a POST request for a route that changes tasks. `fields` are further fields of `Request`."""
     # Every node accepts every request. `redirect=false` makes a node forward the request instead of redirecting the client.
     return Request("POST", f"/v1/codeq/{path}?redirect=false", body, **fields)
+
+
+def _unshared(request: Request) -> Request:
+    """Returns the request for a retry. Another task of a shared request may have caused the failure."""
+    return request._replace(is_shareable=False)
 
 
 def _failure(reply: Answer | Missed, url: str) -> tuple[Problem | None, str, bool]:

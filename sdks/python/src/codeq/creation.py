@@ -56,8 +56,9 @@ def create(calls: Calls, creation: Creation, renewals: int = RENEWALS_MAX) -> Fl
     text = _text(task)
     try:
         with calls.nodes.sessions.keys() as keys:
+            request = post("tasks", _with_key(task, text, keys, 0), headers=creation.headers, is_shareable=True)
             try:
-                answer = yield from calls.call(post("tasks", _with_key(task, text, keys, 0), headers=creation.headers))
+                answer = yield from calls.call(request)
             except Error as error:
                 if _settles(task, error):
                     keys.settle(0)
