@@ -62,6 +62,7 @@ mod known;
 mod lists;
 mod lock;
 mod logs;
+mod ordering;
 mod outcome;
 mod page;
 mod policies;

@@ -66,11 +66,18 @@ pub struct Ticket(oneshot::Receiver<Outcome>);
 impl Client {
     /// Starts a producer that creates tasks in the background.
     pub fn producer(&self) -> Producer {
+        self.producer_that_stops_keys(|_| false)
+    }
+
+    /// Starts a producer that leaves no gap in an ordering key. After a task has failed with an error that `stops_key`
+    /// selects, all later tasks of its key fail with `Error::Unavailable`, and the producer does not send them.
+    pub fn producer_that_stops_keys(&self, stops_key: fn(&Error) -> bool) -> Producer {
         let (queue, queued) = mpsc::unbounded_channel();
         // Ends after the producer is dropped and all its tasks are sent.
         tokio::spawn(run(self.clone(), queued));
         let hooks = self.shared.hooks.clone();
-        Producer { order: Order::new(queue, hooks.clone()), room: Arc::new(Semaphore::new(KIB_MAX as usize)), hooks }
+        let order = Order::new(queue, stops_key, hooks.clone());
+        Producer { order, room: Arc::new(Semaphore::new(KIB_MAX as usize)), hooks }
     }
 }
 

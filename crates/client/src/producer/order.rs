@@ -1,9 +1,8 @@
 //! Keeps the tasks of an ordering key in the order in which a producer has received them.
 //!
-//! Calls overtake each other, and a server can refuse one task of a call for now and accept the next one. So only one
-//! task of a key is in flight: it has the key's *turn*, and the others wait here until it has a result.
+//! Calls overtake each other. So only one task of a key is in flight: it has the key's *turn*, and the others wait here
+//! until it has a result.
 
-use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
@@ -12,11 +11,9 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use crate::error::Error;
 use crate::hooks::Hooks;
 use crate::lock::lock;
+use crate::ordering::{Key, held_up, key_of, may_be_retried};
 use crate::streams::Receipt;
 use crate::task::NewTask;
-
-/// A queue and an ordering key.
-type Key = (String, String);
 
 /// What a ticket receives.
 pub(super) type Outcome = Result<Box<(Receipt, NewTask)>, Error>;
@@ -47,72 +44,96 @@ impl QueuedTask {
 #[derive(Debug)]
 pub(super) struct Order {
     sendable: mpsc::UnboundedSender<QueuedTask>,
-    /// Each key that has a task in flight, with the tasks behind it.
-    waiting: Mutex<HashMap<Key, VecDeque<QueuedTask>>>,
+    /// The keys that have a task in flight or are stopped.
+    keys: Mutex<HashMap<Key, KeyState>>,
+    /// Selects the errors that stop a key.
+    stops_key: fn(&Error) -> bool,
     hooks: Hooks,
 }
 
-/// The turn of a key. Dropping it passes it to the next task if it is settled, and otherwise fails the waiting tasks.
+#[derive(Debug)]
+enum KeyState {
+    /// Has the tasks behind the one in flight.
+    InFlight(VecDeque<QueuedTask>),
+    Stopped,
+}
+
+/// The turn of a key. Dropping it carries out its sequel.
 #[derive(Debug)]
 pub(super) struct Turn {
     order: Arc<Order>,
     key: Key,
-    is_settled: bool,
+    sequel: Sequel,
+}
+
+/// What happens to a key after a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sequel {
+    /// The next task gets the turn.
+    Continue,
+    /// The waiting tasks fail. The caller can send them again.
+    FailWaiting,
+    /// The waiting tasks and all later ones fail.
+    Stop,
 }
 
 impl Order {
-    pub(super) fn new(sendable: mpsc::UnboundedSender<QueuedTask>, hooks: Hooks) -> Arc<Order> {
-        Arc::new(Order { sendable, waiting: Mutex::default(), hooks })
+    pub(super) fn new(
+        sendable: mpsc::UnboundedSender<QueuedTask>,
+        stops_key: fn(&Error) -> bool,
+        hooks: Hooks,
+    ) -> Arc<Order> {
+        Arc::new(Order { sendable, keys: Mutex::default(), stops_key, hooks })
     }
 
     /// Passes the task on, at once or after the earlier tasks of its key.
     pub(super) fn admit(self: &Arc<Order>, queued: QueuedTask) {
         let key = key_of(&queued.task);
         if let Some(key) = &key {
-            match lock(&self.waiting).entry(key.clone()) {
-                Entry::Occupied(mut behind) => return behind.get_mut().push_back(queued),
-                Entry::Vacant(free) => free.insert(VecDeque::new()),
+            let mut keys = lock(&self.keys);
+            match keys.get_mut(key) {
+                Some(KeyState::InFlight(behind)) => return behind.push_back(queued),
+                Some(KeyState::Stopped) => {
+                    drop(keys);
+                    return queued.conclude(&self.hooks, Err(held_up()));
+                }
+                None => keys.insert(key.clone(), KeyState::InFlight(VecDeque::new())),
             };
         }
         self.release(queued, key);
     }
 
     fn release(self: &Arc<Order>, queued: QueuedTask, key: Option<Key>) {
-        let turn = key.map(|key| Box::new(Turn { order: self.clone(), key, is_settled: false }));
+        let turn = key.map(|key| Box::new(Turn { order: self.clone(), key, sequel: Sequel::FailWaiting }));
         // If the runtime is shutting down, the ticket returns an error.
         let _ = self.sendable.send(QueuedTask { turn, ..queued });
     }
 }
 
 impl Turn {
-    /// Ends the turn. Later tasks follow one that exists or is invalid, but not one that the caller may send again.
     fn end<T>(mut self, result: &Result<T, Error>) {
-        self.is_settled = !matches!(result, Err(Error::Unavailable(_) | Error::Unknown(_)));
+        self.sequel = match result {
+            Err(error) if (self.order.stops_key)(error) => Sequel::Stop,
+            Err(error) if may_be_retried(error) => Sequel::FailWaiting,
+            _ => Sequel::Continue,
+        };
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut waiting = lock(&self.order.waiting);
-        if self.is_settled
-            && let Some(next) = waiting.get_mut(&self.key).and_then(VecDeque::pop_front)
+        let (key, mut keys) = (std::mem::take(&mut self.key), lock(&self.order.keys));
+        if self.sequel == Sequel::Continue
+            && let Some(KeyState::InFlight(behind)) = keys.get_mut(&key)
+            && let Some(next) = behind.pop_front()
         {
-            drop(waiting);
-            return self.order.release(next, Some(std::mem::take(&mut self.key)));
+            drop(keys);
+            return self.order.release(next, Some(key));
         }
-        let behind = waiting.remove(&self.key).unwrap_or_default();
-        drop(waiting);
-        for queued in behind {
-            let why = "the client has not sent this task, because an earlier one of its ordering key failed";
-            queued.conclude(&self.order.hooks, Err(Error::Unavailable(why.into())));
+        let state = if self.sequel == Sequel::Stop { keys.insert(key, KeyState::Stopped) } else { keys.remove(&key) };
+        drop(keys);
+        if let Some(KeyState::InFlight(behind)) = state {
+            behind.into_iter().for_each(|queued| queued.conclude(&self.order.hooks, Err(held_up())));
         }
     }
-}
-
-fn key_of(task: &NewTask) -> Option<Key> {
-    let extra = task.extra.as_deref()?;
-    // The server orders debounced tasks by their idempotency key.
-    let debounced = task.idempotency_key.as_ref().filter(|_| extra.idempotency_mode.as_deref() == Some("debounce"));
-    let key = debounced.or(extra.ordering_key.as_ref()).filter(|key| !key.is_empty())?;
-    Some((task.command.trim().to_lowercase(), key.clone()))
 }

@@ -1,5 +1,6 @@
 //! Creates tasks, alone and in batches.
 
+use std::collections::HashSet;
 use std::slice::{from_mut, from_ref};
 
 use hyper::header::{HeaderName, HeaderValue};
@@ -8,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::error::{Error, Problem};
+use crate::ordering::{held_up, key_of, may_be_retried, rounds};
 use crate::repeat::Repeat;
 use crate::request::{Call, CallResult, body};
 use crate::routes::BATCH_BYTES_MAX;
@@ -70,17 +72,36 @@ impl Client {
     /// Creates many tasks, up to 100 in a call. Returns one result per task, in the given order. Retries tasks that no
     /// server accepted or whose creation is uncertain. If no server answers a call in time, the client does not send
     /// the remaining tasks, and they fail with `Error::Unavailable`.
+    ///
+    /// Tasks with the same ordering key are created in the given order, each in a call after that of the previous one.
+    /// If no server accepts one of them in time, the later ones fail with `Error::Unavailable`.
     pub async fn create_all(&self, tasks: impl IntoIterator<Item = NewTask>) -> Vec<Result<Created, Error>> {
-        let mut tasks: Vec<NewTask> = tasks.into_iter().map(|task| self.shared.hooks.before_create(task)).collect();
-        let mut results = Vec::with_capacity(tasks.len());
-        while results.len() < tasks.len() && !results.last().is_some_and(is_unanswered) {
-            let rest = &mut tasks[results.len()..];
-            let length = batch_length(rest, CREATE_BATCH_MAX);
-            results.extend(self.create_some(&mut rest[..length]).await);
+        let hooks = &self.shared.hooks;
+        let (mut ended, mut failed_keys, mut is_answered) = (Vec::new(), HashSet::new(), true);
+        for round in rounds(tasks.into_iter().map(|task| hooks.before_create(task))) {
+            let (held, free): (Vec<_>, Vec<_>) =
+                round.into_iter().partition(|(_, task)| key_of(task).is_some_and(|key| failed_keys.contains(&key)));
+            ended.extend(held.into_iter().map(|(index, task)| (index, task, Err(held_up()))));
+            let (indexes, mut tasks): (Vec<usize>, Vec<NewTask>) = free.into_iter().unzip();
+            // A call gives its tasks idempotency keys, which must not pass for those of debounced tasks.
+            let keys: Vec<_> = tasks.iter().map(key_of).collect();
+            let mut results = Vec::with_capacity(tasks.len());
+            while results.len() < tasks.len() && is_answered {
+                let rest = &mut tasks[results.len()..];
+                let length = batch_length(rest, CREATE_BATCH_MAX);
+                results.extend(self.create_some(&mut rest[..length]).await);
+                is_answered = !results.last().is_some_and(is_unanswered);
+            }
+            for (key, result) in keys.into_iter().zip(&results) {
+                failed_keys.extend(key.filter(|_| result.as_ref().is_err_and(may_be_retried)));
+            }
+            results.resize_with(tasks.len(), not_sent);
+            ended.extend(
+                indexes.into_iter().zip(tasks).zip(results).map(|((index, task), result)| (index, task, result)),
+            );
         }
-        results.resize_with(tasks.len(), not_sent);
-        let conclude = |(task, result)| Ok(self.shared.hooks.after_receipt(&task, result)?.of(task));
-        tasks.into_iter().zip(results).map(conclude).collect()
+        ended.sort_by_key(|(index, ..)| *index);
+        ended.into_iter().map(|(_, task, result)| Ok(hooks.after_receipt(&task, result)?.of(task))).collect()
     }
 
     /// Creates tasks that fit into one message of a stream.

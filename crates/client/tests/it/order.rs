@@ -1,4 +1,4 @@
-//! The order in which a producer creates the tasks of an ordering key.
+//! The order in which a producer and `create_all` create the tasks of an ordering key.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -62,4 +62,40 @@ async fn the_tasks_behind_one_that_no_server_accepts_are_not_sent() {
     let results = produce(&client, 3, 1).await;
     assert!(results[1..].iter().all(|result| matches!(result, Err(Error::Unavailable(_)))), "{results:?}");
     assert!(server.seen("POST").iter().flat_map(numbers).all(|number| number == 0));
+}
+
+fn keyed(number: u64, key: &str) -> NewTask {
+    NewTask::new("mail", &number).expect("it is JSON").ordering_key(key)
+}
+
+/// The server refuses task 0 once, task 3 whenever it is sent, and task 6 as invalid.
+#[tokio::test]
+async fn a_list_keeps_the_order_of_each_key() {
+    static ATTEMPTS: Mutex<Vec<u64>> = Mutex::new(Vec::new());
+    let server = Scripted::start(|seen, _| {
+        answer(seen, |number| {
+            let mut attempts = ATTEMPTS.lock().unwrap();
+            let is_full = number == 3 || number == 0 && !attempts.contains(&0);
+            attempts.push(number);
+            is_full.then(|| problem(429, "queue_full")).or((number == 6).then(|| problem(400, "invalid_field")))
+        })
+    });
+    let server = server.await;
+    let client = Client::builder([&server.url]).patience(Duration::from_secs(2)).build().unwrap();
+    let results = client.create_all((0..9).map(|number| keyed(number, &(number / 3).to_string()))).await;
+    let outcomes: Vec<&str> = results.iter().map(|result| result.as_ref().map_or_else(Error::code, |_| "")).collect();
+    assert_eq!(outcomes, ["", "", "", "queue_full", "unavailable", "unavailable", "invalid_field", "", ""]);
+    let attempts = ATTEMPTS.lock().unwrap().iter().copied().filter(|number| *number != 3).collect::<Vec<_>>();
+    assert_eq!(attempts, [0, 6, 0, 1, 7, 2, 8]);
+}
+
+#[tokio::test]
+async fn a_stopped_key_takes_no_later_task() {
+    let server =
+        Scripted::start(|seen, _| answer(seen, |number| (number == 0).then(|| problem(400, "invalid_field")))).await;
+    let producer = Client::builder([&server.url]).build().unwrap().producer_that_stops_keys(|_| true);
+    for (number, key, is_created) in [(0, "a", false), (1, "a", false), (2, "b", true), (3, "b", true)] {
+        assert_eq!(producer.send(keyed(number, key)).await.await.is_ok(), is_created, "{number}");
+    }
+    assert!(server.seen("POST").iter().flat_map(numbers).eq([0, 2, 3]));
 }
