@@ -14,6 +14,11 @@ mod unjoined;
 
 pub mod offline;
 
+/// The limits of a batch that the command line checks before it sends a file.
+pub mod batch_limits {
+    pub use queue::batches::{DEPENDENCIES_MAX, TASKS_MAX};
+}
+
 #[cfg(test)]
 mod reference;
 
