@@ -27,7 +27,8 @@ fn of_setting(setting: &Setting, values: &Values) -> Vec<Notice> {
         _ => texts.push((true, text.trim().to_owned())),
     }
     let notice = |(is_credential, text): (bool, String)| {
-        let (_, name) = variable_in(&text).filter(|(reference, _)| *reference == text)?;
+        let bare = unquoted(&text).unwrap_or(&text);
+        let (_, name) = variable_in(bare).filter(|(reference, _)| *reference == bare)?;
         let told = format!("{place} has the text {text}, not the value of that variable; {}", spelling(name, origin));
         let is_weak = is_credential && setting.kind.is_secret() && text[1..] == *name;
         Some(if is_weak { Notice::weakness(true, told) } else { Notice::warning(told) })
@@ -48,14 +49,20 @@ fn collect(name: &str, json: &Json, texts: &mut Vec<(bool, String)>) {
 }
 
 fn of_path(path: &str, origin: &Origin) -> Option<String> {
-    if ['"', '\''].iter().any(|quote| path.len() > 1 && path.starts_with(*quote) && path.ends_with(*quote)) {
-        Some("the quotes are a part of the path; remove them".into())
+    if let Some(bare) = unquoted(path) {
+        let other = of_path(bare, origin).map(|doubt| format!(". Also, {doubt}")).unwrap_or_default();
+        Some(format!("the quotes are a part of the path; remove them{other}"))
     } else if path == "~" || path.starts_with("~/") {
         Some(format!("~ is a folder in the working directory, not the home directory; {}", spelling("HOME", origin)))
     } else {
         let (reference, name) = variable_in(path)?;
         Some(format!("{reference} is a part of the path, not a variable; {}", spelling(name, origin)))
     }
+}
+
+/// Returns the text between the quotes that an environment file can leave around a value.
+fn unquoted(text: &str) -> Option<&str> {
+    ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
 }
 
 /// Returns the first reference to a variable in upper case, in the syntax of a shell, of Kubernetes or of Windows, with
@@ -102,6 +109,19 @@ mod tests {
         }
         for password in ["$ecret", "$2B$12$ABC", "$ABc", "PA$SWORD", "100%", "é$"] {
             assert_eq!(weaknesses(config, password), [false; 0], "{password}");
+        }
+    }
+
+    #[test]
+    fn a_variable_in_quotes_is_named() {
+        for (variable, value) in [
+            ("CODEQ_CLUSTER_SECRET", "\"$A_LONG_NAME_OF_THE_SECRET_OF_THE_CLUSTER\""),
+            ("CODEQ_AUTH_PRODUCER_CONFIG", "'${A_LONG_NAME}'"),
+            ("CODEQ_DATA_DIR", "\"$A_LONG_NAME/data\""),
+        ] {
+            let values = Inputs { flags: Vec::new(), environment: vec![(variable.into(), value.into())] }.read().values;
+            let [notice] = &notices(&values)[..] else { panic!("{value}") };
+            assert!(!notice.is_weakness && notice.text.contains("only a shell expands it"), "{notice:?}");
         }
     }
 
