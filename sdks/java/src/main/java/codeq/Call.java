@@ -33,6 +33,8 @@ final class Call {
     boolean isOfWorker;
     /** Whether the caller repeats the call if the server lacks capacity. */
     boolean endsWithoutCapacity;
+    /** Whether the call creates one task, and its next attempt may share a request with those of other calls. */
+    boolean isShareable;
     /** Whether the answer is a file. */
     boolean isBinary;
     /** Whether the client should start no further attempt. */

@@ -89,6 +89,8 @@ final class Client {
             } catch (CodeqException refusal) {
                 failure = refusal;
             }
+            // Another task of a shared request may have caused the failure.
+            call.isShareable = false;
             failure.isMaybeDone = isMaybeDone;
             if (failure.isFinal() || call.endsWithoutCapacity && failure.lacksCapacity()) {
                 throw failure;
@@ -169,7 +171,8 @@ final class Client {
         try {
             var request = new Transport.Request(
                     call.method, endpoint, call.path, body, credentials.token(), timeout, call.isBinary, call.headers);
-            var response = lines == null ? transport.send(request) : transport.stream(request, lines);
+            var response = lines != null ? transport.stream(request, lines)
+                    : call.isShareable ? transport.sendShared(request) : transport.send(request);
             probes.answered(place);
             if (response.status() >= 300) {
                 var refusal = problem(endpoint, response);

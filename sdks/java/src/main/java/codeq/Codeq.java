@@ -162,7 +162,8 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
         /**
          * Replaces the HTTP client, for example for a proxy with a password. The SDK cannot close the connections of
-         * such a client, and it tries only the first address of a name.
+         * such a client, and it tries only the first address of a name. Concurrent creations do not share a request,
+         * because the client may add a trace or other context of the calling thread.
          */
         public Builder http(HttpClient http) {
             this.http = http;
@@ -177,7 +178,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
             } else if (http != null && tls != null) {
                 throw CodeqException.invalid("the options http and tls exclude each other");
             }
-            var transport = http != null ? new HttpTransport(http) : new ApacheTransport(new Connections(tlsFor(urls)));
+            var transport = http != null ? new HttpTransport(http) : new Sharing(new ApacheTransport(new Connections(tlsFor(urls))));
             return new Codeq(client(transport, Cluster.shared(urls)), options(), null, ConcurrentHashMap.newKeySet());
         }
 

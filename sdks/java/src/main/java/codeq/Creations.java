@@ -52,7 +52,7 @@ final class Creations {
         begin(item);
         try {
             do {
-                sendAlone(item);
+                sendSingle(item);
             } while (renewIfCopied(item));
         } finally {
             end(item);
@@ -63,9 +63,11 @@ final class Creations {
         return item.task;
     }
 
-    private void sendAlone(Item item) {
+    private void sendSingle(Item item) {
         try {
-            var answer = client.send(codeq.traced(Call.post(Call.TASKS, item.wire)), Wire.TaskData.class, deadline);
+            var call = Call.post(Call.TASKS, item.wire);
+            call.isShareable = true;
+            var answer = client.send(codeq.traced(call), Wire.TaskData.class, deadline);
             item.error = null;
             item.task = new Task(codeq, answer.value(), answer.isReplayed(), answer.value().warnings());
         } catch (CodeqException failure) {
@@ -206,7 +208,7 @@ final class Creations {
             var results = answer.value().results();
             if (results.size() == items.size()) {
                 for (int place = 0; place < results.size(); place++) {
-                    apply(items.get(place), results.get(place), answer.isMaybeDone(), warningsOf(answer.value(), place));
+                    apply(items.get(place), results.get(place), answer.isMaybeDone(), Wire.warningsOf(answer.value().warnings(), place));
                 }
                 return;
             }
@@ -229,15 +231,6 @@ final class Creations {
             var text = "the task was not sent, because an earlier request failed: " + failure.getMessage();
             outage = new CodeqException(CodeqException.UNAVAILABLE, text, true, failure);
         }
-    }
-
-    /** Returns the warnings of a request that are about one of its tasks. */
-    private static List<ServerWarning> warningsOf(Wire.Items answer, int place) {
-        var prefix = "tasks[" + place + "].";
-        return Wire.list(answer.warnings()).stream()
-                .filter(warning -> warning.field().startsWith(prefix))
-                .map(warning -> new ServerWarning(warning.field().substring(prefix.length()), warning.detail()))
-                .toList();
     }
 
     private void apply(Item item, Wire.Item result, boolean isMaybeDone, List<ServerWarning> warnings) {

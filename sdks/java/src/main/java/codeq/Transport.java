@@ -18,6 +18,11 @@ interface Transport {
      */
     Response send(Request request) throws IOException, InterruptedException;
 
+    /** Like {@link #send}, for a request that creates one task. The task may travel in one request with others. */
+    default Response sendShared(Request request) throws IOException, InterruptedException {
+        return send(request);
+    }
+
     /**
      * Like {@link #send}, but passes the lines of an accepted request's answer to {@code receive}. The time limit
      * applies to each.
@@ -48,6 +53,11 @@ interface Transport {
             Map<String, String> headers) {
         Request(String method, String endpoint, String path, String body, String token, long timeoutNanos, boolean isBinary) {
             this(method, endpoint, path, body, token, timeoutNanos, isBinary, Map.of());
+        }
+
+        /** Returns this request with another time limit. */
+        Request within(long nanos) {
+            return new Request(method, endpoint, path, body, token, nanos, isBinary, headers);
         }
 
         /** Returns the headers of the call with those of every request. */

@@ -54,6 +54,19 @@ final class Wire {
         }
     }
 
+    /** Returns the warnings of a request that are about one of its tasks, or about all. {@code warnings} may be null. */
+    static List<ServerWarning> warningsOf(List<ServerWarning> warnings, int place) {
+        if (warnings == null) {
+            return List.of();
+        }
+        var prefix = "tasks[" + place + "].";
+        return warnings.stream()
+                .filter(warning -> warning.field().startsWith(prefix) || !warning.field().startsWith("tasks["))
+                .map(warning -> warning.field().startsWith(prefix)
+                        ? new ServerWarning(warning.field().substring(prefix.length()), warning.detail()) : warning)
+                .toList();
+    }
+
     /** Returns an empty list for one that the server has left out. */
     static <T> List<T> list(List<T> items) {
         return items == null ? List.of() : List.copyOf(items);
