@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 import json
 import multiprocessing
+import os
 import re
 import subprocess
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 
 import pytest
 from harness import Server
 
-from codeq import Codeq, OutcomeUnknown, Refused, Task, Unavailable
+from codeq import Codeq, OutcomeUnknown, Refused, Task, TaskOptions, Unavailable
 from codeq.calls import Answer, Attempt, Missed
 from codeq.session import Session
 from codeq.testing import TestServer
@@ -34,7 +36,7 @@ class Recorder(Transport):
 
     def send(self, attempt: Attempt) -> Answer | Missed:
         body = json.loads(attempt.request.body or b"")
-        self.keys += [task["idempotencyKey"] for task in body.get("tasks", [body])]
+        self.keys += [task.get("sessionKey") or task["idempotencyKey"] for task in body.get("tasks", [body])]
         return self.replies.pop(0) if self.replies else self.server.send(attempt)
 
     async def asend(self, attempt: Attempt) -> Answer | Missed:
@@ -126,6 +128,17 @@ def test_keys_and_modes_of_the_user_use_no_session() -> None:
     assert re.fullmatch("mine [0-9a-f]{32}", " ".join(recorder.keys))
 
 
+def test_a_debounced_task_has_its_own_key_and_one_of_the_session() -> None:
+    recorder = Recorder()
+    recorder.app.create("a", {})
+    recorder.replies = [LOST]
+    first = recorder.app.create("a", 1, key="mine", key_mode="debounce")
+    second = asyncio.run(recorder.app.acreate("a", 2, key="mine", key_mode="debounce"))
+    recorder.app.create_many("a", [3], key_mode="debounce")
+    assert recorder.numbers() == [(0, 1, 1), (0, 2, 2), (0, 2, 2), (0, 3, 3), (0, 4, 4)]
+    assert first.task.key == second.task.key == "mine"
+
+
 def test_threads_share_a_session() -> None:
     recorder = Recorder()
     with ThreadPoolExecutor(8) as pool:
@@ -176,20 +189,43 @@ def test_the_clients_of_a_process_share_a_session_until_it_is_used_up(monkeypatc
     assert recorder.numbers() == [(0, 1, 1), (0, 2, 2), (1, 1, 1)]
 
 
+@pytest.mark.parametrize("options", [{}, {"key_mode": "debounce"}])
 @pytest.mark.parametrize("code", ["sequence_settled", "idempotency_conflict"])
-def test_a_copy_sends_a_task_again_only_if_it_cannot_exist(code: str) -> None:
+def test_a_copy_sends_a_task_again_only_if_it_cannot_exist(code: str, options: TaskOptions) -> None:
     problem = {"status": 409, "code": code, "definite": True}
     refusal, item = Answer(409, json.dumps(problem).encode()), Answer(200, json.dumps({"results": [problem]}).encode())
     recorder = Recorder()
     recorder.replies = [refusal]
-    recorder.app.create("a", {})
+    recorder.app.create("a", {}, **options)
     recorder.replies = [item]
-    assert isinstance(recorder.app.create_many("a", [1])[0], Task)
+    assert isinstance(recorder.app.create_many("a", [1], **options)[0], Task)
     recorder.replies = [LOST, refusal, LOST, item]
     with pytest.raises(OutcomeUnknown):
-        recorder.app.create("a", {})
-    assert isinstance(recorder.app.create_many("a", [1])[0], OutcomeUnknown)
+        recorder.app.create("a", {}, **options)
+    assert isinstance(recorder.app.create_many("a", [1], **options)[0], OutcomeUnknown)
     assert [session for session, _, _ in recorder.numbers()] == [0, 1, 1, 2, 2, 2, 3, 3]
+
+
+@pytest.mark.parametrize("is_in_memory", [False, True])
+def test_a_late_request_replaces_no_newer_debounced_task(app: Codeq, is_in_memory: bool) -> None:
+    session = f"codeq-session:{time.time_ns() // 1_000_000:012x}{os.urandom(10).hex()}"
+
+    def change(payload: str, numbers: str, **members: str) -> str:
+        """Returns the id of the task or the code of the refusal."""
+        task = {"command": "python.late", "payload": payload, "idempotencyKey": "k", "sessionKey": f"{session}:{numbers}"}
+        try:
+            return str(app.request("POST", "/v1/codeq/tasks", task | {"idempotencyMode": "debounce"} | members)["id"])
+        except Refused as refusal:
+            return refusal.code
+
+    with app.testing() if is_in_memory else nullcontext():
+        old, new = change("old", "1:1"), change("new", "2:1")
+        assert [change("old", "1:1"), change("other", "1:1")] == [old, "idempotency_conflict"]
+        assert [app.get(old).state, app.get(new).state] == ["CANCELLED", "READY"]
+        last = change("last", "3:3")
+        assert change("old", "1:1") == "sequence_settled"
+        assert app.get(last).state == "READY"
+        assert app.get(change("without a mode", "1:1", idempotencyMode="window", idempotencyKey="other")).state == "READY"
 
 
 COPIES = """

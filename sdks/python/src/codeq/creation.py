@@ -135,17 +135,20 @@ def _text(task: NewTask) -> bytes:
 
 
 def _with_key(task: NewTask, text: bytes, keys: Keys, place: int) -> bytes:
-    if _has_own_key(task):
-        return text
-    return b'%b,"idempotencyKey":"%b"}' % (text[:-1], keys.issue(place).encode())
+    member = _session_member(task)
+    return b'%b,"%b":"%b"}' % (text[:-1], member, keys.issue(place).encode()) if member else text
 
 
-def _has_own_key(task: NewTask) -> bool:
-    return bool(task.options.get("key") or task.options.get("key_mode"))
+def _session_member(task: NewTask) -> bytes | None:
+    """Returns the member of the request that carries the key of the session, if the task gets one."""
+    mode = task.options.get("key_mode")
+    if mode == "debounce":
+        return b"sessionKey"  # Without it, a late copy of the request would replace a newer task.
+    return None if mode or task.options.get("key") else b"idempotencyKey"
 
 
 def _shows_copy(task: NewTask, error: Error) -> bool:
-    return error.code in COPY_CODES and not _has_own_key(task)
+    return error.code in COPY_CODES and _session_member(task) is not None
 
 
 def _settles(task: NewTask, answer: Task | Error) -> bool:

@@ -1,4 +1,4 @@
-"""Idempotency keys for tasks whose creator names none.
+"""Idempotency keys for tasks whose creator names none, and the additional keys of debounced tasks.
 
 A key is `codeq-session:SESSION:SEQUENCE:FLOOR`. The floor is the lowest sequence that the producer may still send, so
 the server can forget the keys below it. A server that does not know sessions treats the text as an ordinary key.
@@ -10,12 +10,14 @@ is the count of the creation followed by random bits from the operating system.
 from __future__ import annotations
 
 import os
+import re
 import secrets
 import threading
 import time
 from dataclasses import dataclass, field
 
 PREFIX = "codeq-session:"
+KEY = re.compile(PREFIX + "([0-9a-f]{32}):([1-9][0-9]{0,15}):([1-9][0-9]{0,15})")
 RANDOM_BITS = 32
 COUNT_MAX = 1 << 20
 """The count after which requests get a new session. It leaves room for open ones: sequences must stay below 2**53."""
@@ -78,7 +80,7 @@ class Keys:
         return key
 
     def settle(self, place: int) -> None:
-        """Notes that the task at `place` has a definite answer. Does nothing if the task has a key of its own."""
+        """Notes that the task at `place` has a definite answer. Does nothing if the task has no key of the session."""
         if place in self.unsettled:
             self._session.settle(self.unsettled.pop(place))
 

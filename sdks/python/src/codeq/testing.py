@@ -28,6 +28,7 @@ from .job import Job, context_of
 from .local_server import LocalServer
 from .logs import LogBuffer
 from .memory_batches import MemoryBatches
+from .memory_sessions import MemorySessions
 from .once import Once
 from .options import FIELDS
 from .session import PREFIX
@@ -68,6 +69,7 @@ class TestServer(Transport):
         self._logs: dict[str, dict[Job, LogBuffer]] = {}
         self._batches = MemoryBatches(self._enqueue, self._records, self._ignore)
         self._requests: dict[str, dict[str, Any]] = {}
+        self._sessions = MemorySessions()
         self._once = Once()
         self._lock = threading.RLock()
         """Makes creating and claiming a task atomic. Handlers run without the lock, because they may create tasks in any thread."""
@@ -254,6 +256,8 @@ class TestServer(Transport):
     def _create(self, new: dict[str, Any], prefix: str) -> dict[str, Any]:
         try:
             check_task(new, prefix)
+            if earlier := self._sessions.earlier_task(new):
+                return {"task": earlier}
         except Refused as refusal:
             return _members_of(refusal.problem)
         key = new["command"], new["idempotencyKey"]
@@ -272,6 +276,8 @@ class TestServer(Transport):
         task = self._enqueue(new)
         if new["idempotencyKey"].startswith(PREFIX):
             del task["idempotencyKey"]  # As at the server, a task does not show the key of a session.
+        task.pop("sessionKey", None)
+        self._sessions.remember(new, task)
         self._keys[key], self._requests[task["id"]] = task["id"], new
         return {"task": task}
 

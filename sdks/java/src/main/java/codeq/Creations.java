@@ -34,6 +34,10 @@ final class Creations {
             return ((Json.Raw) wire.get("payload")).text().length() + 300;
         }
 
+        boolean isDebounced() {
+            return NewTask.DEBOUNCE.equals(wire.get("idempotencyMode"));
+        }
+
         void fail(CodeqException failure) {
             error = failure;
             isMaybeDone |= failure.isMaybeDone || !failure.isDefinite();
@@ -114,17 +118,21 @@ final class Creations {
         return created;
     }
 
-    /** Gives a task without an idempotency key one, just before its first request. */
+    /** Gives a task the keys that it lacks, just before its first request. */
     private void begin(Item item) {
-        if (item.wire.containsKey("idempotencyKey")) {
-            return;
-        } else if (item.wire.containsKey("idempotencyMode")) {
+        if (item.wire.containsKey("idempotencyMode") && !item.wire.containsKey("idempotencyKey")) {
             warnOfMissingKey(item.wire.get("command"), item.wire.get("idempotencyMode"));
             item.wire.put("idempotencyKey", RandomBits.key());
-            return;
         }
+        if (item.isDebounced() || !item.wire.containsKey("idempotencyKey")) {
+            drawSessionKey(item);
+        }
+    }
+
+    /** Without the key of a session, a late copy of the request for a debounced task would replace a newer task. */
+    private void drawSessionKey(Item item) {
         item.key = client.sessions.begin();
-        item.wire.put("idempotencyKey", item.key.text());
+        item.wire.put(item.isDebounced() ? "sessionKey" : "idempotencyKey", item.key.text());
     }
 
     private void warnOfMissingKey(Object queue, Object mode) {
@@ -149,8 +157,7 @@ final class Creations {
         if (item.isMaybeDone || item.renewals++ >= RENEWALS) {
             return false;
         }
-        item.wire.remove("idempotencyKey");
-        begin(item);
+        drawSessionKey(item);
         return true;
     }
 

@@ -20,6 +20,13 @@ final class MemoryKeys {
      */
     record Key(String name, String shown, boolean isSettled) {}
 
+    /** Reads the member {@code sessionKey}. It has no effect without a mode, or if it has another form. */
+    Key readSessionKey(MemoryTask.Body task) {
+        boolean hasMode = task.idempotencyMode() != null && !task.idempotencyMode().equals(NewTask.KeyMode.WINDOW.text);
+        boolean hasEffect = hasMode && task.sessionKey() != null && SESSION.matcher(task.sessionKey()).matches();
+        return read(task.command(), hasEffect ? task.sessionKey() : null, null);
+    }
+
     Key read(String queue, String key, String mode) {
         if (key == null) {
             return new Key(null, null, false);

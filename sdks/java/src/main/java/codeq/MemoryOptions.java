@@ -10,7 +10,7 @@ import java.util.Set;
 final class MemoryOptions {
     /** The members of requests that have an effect, and those that each worker sends. */
     private static final Set<String> HONOURED = Set.of(
-            "command", "payload", "priority", "maxAttempts", "idempotencyKey", "idempotencyMode", "labels",
+            "command", "payload", "priority", "maxAttempts", "idempotencyKey", "idempotencyMode", "sessionKey", "labels",
             "attemptTimeoutSeconds", "name", "dependsOn", "dependsOnAll", "ifFailed", "open", "seal", "key",
             "commands", "count", "leaseSeconds", "waitSeconds", "order", "instance", "taskId", "leaseToken",
             "extendSeconds", "progress", "progressText", "state", "text", "offset", "reason", "force",

@@ -162,8 +162,13 @@ final class MemoryServer implements Transport {
             return refusal;
         }
         var key = keys.read(body.command(), body.idempotencyKey(), body.idempotencyMode());
-        if (key.isSettled()) {
+        var sessionKey = keys.readSessionKey(body);
+        if (key.isSettled() || sessionKey.isSettled()) {
             return refuse(409, "sequence_settled", "the producer has settled this sequence number");
+        }
+        var repeated = sessionKey.name() == null ? null : bound.get(sessionKey.name());
+        if (repeated != null) {
+            return repeated.body.equals(body) ? new MemoryReply(202, repeated.answer(), true) : conflict();
         }
         var first = key.name() == null ? null : bound.get(key.name());
         boolean replaces = "replace".equals(body.idempotencyMode()) || body.isDebounced();
@@ -176,16 +181,19 @@ final class MemoryServer implements Transport {
             if (!isBoundByEnd && isSamePayload && !first.body.equals(body)) {
                 options.ignore("the options of a task with a repeated idempotencyKey");
             }
-            return isBoundByEnd || isSamePayload
-                    ? new MemoryReply(202, first.answer(), true)
-                    : refuse(409, "idempotency_conflict", "the idempotency key was already used with a different body");
+            return isBoundByEnd || isSamePayload ? new MemoryReply(202, first.answer(), true) : conflict();
         }
         var task = new MemoryTask(body, request.headers());
         task.key = key.shown();
         task.follows = first != null && first.body.isDebounced() && body.isDebounced() ? first : null;
         bound.put(key.name(), task);
+        bound.put(sessionKey.name(), task);
         store(task);
         return new MemoryReply(202, task.answer());
+    }
+
+    private static MemoryReply conflict() {
+        return refuse(409, "idempotency_conflict", "the idempotency key was already used with a different body");
     }
 
     /** Gives a new task its id and makes it ready. */

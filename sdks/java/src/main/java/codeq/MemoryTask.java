@@ -15,9 +15,9 @@ final class MemoryTask {
     record Body(
             String command, Json.Raw payload, int priority, int maxAttempts, String idempotencyKey, String idempotencyMode,
             Map<String, String> labels, Double attemptTimeoutSeconds, String orderingKey, String fairnessKey, String webhook,
-            double delaySeconds, Instant runAt, Double expiresInSeconds, Instant expiresAt, Backoff retry) {
+            double delaySeconds, Instant runAt, Double expiresInSeconds, Instant expiresAt, Backoff retry, String sessionKey) {
         boolean isDebounced() {
-            return "debounce".equals(idempotencyMode);
+            return NewTask.DEBOUNCE.equals(idempotencyMode);
         }
     }
 

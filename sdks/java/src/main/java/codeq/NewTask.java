@@ -13,6 +13,8 @@ import java.util.TreeMap;
  * }</pre>
  */
 public final class NewTask {
+    static final String DEBOUNCE = "debounce";
+
     /** How long an idempotency key is bound to a task. See also {@link NewTask#debounced}. */
     public enum KeyMode {
         /** For a time after the creation, normally a day. */
@@ -104,7 +106,7 @@ public final class NewTask {
      * waits, and starts after one that runs. The key is also its ordering key. Needs a server of version 0.6.
      */
     public NewTask debounced() {
-        keyMode = "debounce";
+        keyMode = DEBOUNCE;
         return this;
     }
 

@@ -4,8 +4,9 @@ import java.util.HexFormat;
 import java.util.TreeSet;
 
 /**
- * Makes the idempotency keys of the tasks for which the program names none. Each key contains a producer session, the
- * task's sequence number and the lowest one that is not settled, so the server can forget the keys below it.
+ * Makes the idempotency keys of the tasks for which the program names none, and the additional keys of debounced tasks.
+ * Each key contains a producer session, the task's sequence number and the lowest one that is not settled, so the server
+ * can forget the keys below it.
  * The low 32 bits of a sequence are random, so that copies of a process make different keys.
  */
 final class Sessions {

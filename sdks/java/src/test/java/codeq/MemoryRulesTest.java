@@ -96,6 +96,30 @@ class MemoryRulesTest {
         assertEquals(TaskState.CANCELLED, replaced.refresh().state());
     }
 
+    /** Sends a debounced task as a client of a session does. Returns the id of the task or the code of the refusal. */
+    private String changeWith(String sessionKey, String payload) {
+        var task = Map.of(
+                "command", "index", "payload", payload, "idempotencyKey", "k", "idempotencyMode", "debounce", "sessionKey", sessionKey);
+        try {
+            return (String) codeq.request("POST", Call.TASKS, task, Map.class).get("id");
+        } catch (CodeqException refusal) {
+            return refusal.code();
+        }
+    }
+
+    @Test
+    void aLateRequestReplacesNoNewerDebouncedTask() {
+        var session = String.format("codeq-session:%012x%020x:", System.currentTimeMillis(), 1);
+        var old = changeWith(session + "1:1", "old");
+        var newer = changeWith(session + "2:1", "new");
+        assertEquals(old, changeWith(session + "1:1", "old"));
+        assertEquals(CodeqException.IDEMPOTENCY_CONFLICT, changeWith(session + "1:1", "other"));
+        assertEquals(List.of(TaskState.CANCELLED, TaskState.READY), List.of(codeq.task(old).state(), codeq.task(newer).state()));
+        var last = changeWith(session + "3:3", "last");
+        assertEquals("sequence_settled", changeWith(session + "1:1", "old"));
+        assertEquals(TaskState.READY, codeq.task(last).state());
+    }
+
     @Test
     void resultsOfAQueueShowTheirParentAndFailure() throws InterruptedException {
         var sums = new LinkedBlockingQueue<Job>();

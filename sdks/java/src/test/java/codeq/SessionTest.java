@@ -65,6 +65,10 @@ class SessionTest {
         return IntStream.range(0, count).mapToObj(number -> NewTask.of("a", number)).toList();
     }
 
+    private static NewTask change(int version) {
+        return NewTask.of("a", version).key("document").debounced();
+    }
+
     @Test
     void keepsTheFloorAtTheOldestCreation() {
         var sessions = new Sessions();
@@ -90,10 +94,12 @@ class SessionTest {
 
     @ParameterizedTest
     @CsvSource({
-        "sequence_settled, false, false", "idempotency_conflict, true, false",
-        "idempotency_conflict, false, true", "sequence_settled, true, true",
+        "sequence_settled, false, false, false", "idempotency_conflict, true, false, false",
+        "idempotency_conflict, false, true, false", "sequence_settled, true, true, false",
+        "sequence_settled, false, false, true", "idempotency_conflict, true, false, true", "sequence_settled, false, true, true",
     })
-    void leavesTheSessionOfACopy(String code, boolean isMany, boolean isFirstLost) throws Exception {
+    void leavesTheSessionOfACopy(String code, boolean isMany, boolean isFirstLost, boolean isDebounced) throws Exception {
+        var task = isDebounced ? change(1) : NewTask.of("a", 1);
         var problem = "{\"code\": \"" + code + "\", \"status\": 409, \"definite\": true}";
         var body = isMany ? "{\"results\": [" + problem + "]}" : problem;
         var refusal = new Transport.Response(isMany ? 200 : 409, body, false);
@@ -104,7 +110,7 @@ class SessionTest {
                 return hasLeft ? answer : isFirstLost && keys.size() == 1 ? null : refusal;
             }
         }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
-            Runnable create = isMany ? () -> codeq.createMany(tasks(1)) : () -> codeq.create("a", 1);
+            Runnable create = isMany ? () -> codeq.createMany(List.of(task)) : () -> codeq.create(task);
             if (isFirstLost) {
                 var failure = assertThrows(RuntimeException.class, create::run);
                 var own = failure instanceof BatchException many ? many.errors().get(0) : (CodeqException) failure;
@@ -124,6 +130,23 @@ class SessionTest {
             codeq.create(NewTask.of("a", 4).keyMode(NewTask.KeyMode.UNTIL_ENDED));
             codeq.within(Duration.ofMinutes(1)).create("b", 5);
             assertEquals(List.of("1:1", "2:2", "3:3"), server.numbers);
+            assertEquals(1, server.sessions.stream().distinct().count());
+        }
+    }
+
+    @Test
+    void numbersDebouncedTasksAndKeepsTheirKey() throws Exception {
+        try (var server = new Recorder() {
+            @Override
+            Transport.Response replace(Transport.Response answer) {
+                return numbers.size() == 2 ? null : answer;
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            codeq.create("a", 0);
+            assertEquals("document", codeq.create(change(1)).key());
+            assertEquals("document", codeq.createMany(List.of(change(2))).get(0).key());
+            codeq.create(NewTask.of("a", 3).key("other").keyMode(NewTask.KeyMode.REPLACE));
+            assertEquals(List.of("1:1", "2:2", "2:2", "3:3"), server.numbers);
             assertEquals(1, server.sessions.stream().distinct().count());
         }
     }
