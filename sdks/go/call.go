@@ -39,9 +39,22 @@ type call struct {
 	ofWorker bool
 	// endsWithoutCapacity says that the caller repeats the call if the server lacks capacity.
 	endsWithoutCapacity bool
+	// endsAtFailure says that the call has only one attempt.
+	endsAtFailure bool
+	// earlier is the shared request that was the first attempt of the call. It is usually the zero value.
+	earlier earlierAttempt
 	// answerUntil replaces the context of the call while a request is under way. It can be nil.
 	answerUntil context.Context
 	header      map[string]string
+}
+
+// An earlierAttempt describes a shared request that has not settled one of its calls.
+type earlierAttempt struct {
+	// begun is the start of the call.
+	begun     time.Time
+	maybeDone bool
+	// failure is nil if it says nothing about a request of the call alone.
+	failure *Error
 }
 
 // within limits the time for a call. A server that does not answer leaves time to ask another one.
@@ -61,12 +74,15 @@ type answer struct {
 // do sends a request until a server answers, the error is final or the time is over, and parses the answer into result.
 func (c *Client) do(ctx context.Context, call call, result any) (answer, error) {
 	ctx, endCall, fault := c.beginCall(ctx)
-	if fault != nil {
+	if fault != nil && call.earlier.maybeDone {
+		// Close has ended the shared request.
+		return answer{maybeDone: true}, endedCall(context.Canceled, true)
+	} else if fault != nil {
 		return answer{}, fault
 	}
 	defer endCall()
-	var body []byte
-	if call.body != nil {
+	body, isEncoded := call.body.(encoded)
+	if call.body != nil && !isEncoded {
 		var err error
 		if body, err = marshal(call.body); err != nil {
 			return answer{}, invalid("cannot write the request as JSON: %w", err)
@@ -76,7 +92,7 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 	if retryFor == 0 {
 		retryFor = c.retryFor
 	}
-	begun := time.Now()
+	begun := cmp.Or(call.earlier.begun, time.Now())
 	end := begun.Add(retryFor)
 	deadline, isLimited := ctx.Deadline()
 	timeout := func() time.Duration {
@@ -85,17 +101,20 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 		}
 		return cmp.Or(call.timeout, answerTimeout)
 	}
-	var maybeDone bool
+	maybeDone := call.earlier.maybeDone
 	var said *Error
 	for tries := 1; ; tries++ {
 		if err := ctx.Err(); err != nil && tries == 1 {
-			return answer{}, &Error{Code: Unavailable, Message: "the request was not sent: " + err.Error(), Definite: true, cause: err}
+			return answer{maybeDone: maybeDone}, endedCall(err, maybeDone)
 		}
 		var found answer
-		place, failure := c.choose(ctx, timeout())
+		var place int
+		var failure *Error
 		sent := time.Now()
-		if failure == nil {
-			call.timeout = timeout()
+		if tries == 1 && call.earlier.failure != nil {
+			failure = call.earlier.failure
+		} else if place, failure = c.choose(ctx, timeout()); failure == nil {
+			sent, call.timeout = time.Now(), timeout()
 			exchange := c.links[place].begin()
 			found, failure = c.attempt(ctx, exchange, &call, body, result)
 			maybeDone = maybeDone || exchange.isResent
@@ -111,7 +130,7 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 			found.maybeDone = maybeDone
 			return found, nil
 		}
-		if failure.isFinal() || call.endsWithoutCapacity && failure.lacksCapacity() {
+		if failure.isFinal() || call.endsAtFailure || call.endsWithoutCapacity && failure.lacksCapacity() {
 			return answer{maybeDone: maybeDone}, failure
 		}
 		// The time for which the server held the request does not count.
@@ -150,6 +169,14 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 		}
 		return answer{maybeDone: maybeDone}, failure
 	}
+}
+
+// endedCall returns the error of a call whose context has ended for reason.
+func endedCall(reason error, maybeDone bool) *Error {
+	if maybeDone {
+		return &Error{Code: OutcomeUnknown, Message: "the request may have taken effect: " + reason.Error(), cause: reason}
+	}
+	return &Error{Code: Unavailable, Message: "the request was not sent: " + reason.Error(), Definite: true, cause: reason}
 }
 
 // pause returns the pause after a number of failed attempts. It doubles with each attempt, and a random part spreads

@@ -27,6 +27,7 @@ type Client struct {
 	cluster   *cluster
 	// links has an element for each endpoint.
 	links []*link
+	lanes lanes
 	// trust is nil if the next attempt needs a probe.
 	trust atomic.Pointer[trust]
 	// open ends with Close.
@@ -57,6 +58,7 @@ func RetryFor(longest time.Duration) ClientOption {
 }
 
 // Transport sets the transport for HTTP requests, for example with a client certificate, or to trace requests.
+// Unless it is an [*http.Transport], only calls of [Client.Create] with the same context share a request.
 func Transport(transport http.RoundTripper) ClientOption {
 	return func(c *Client) { c.transport = transport }
 }
@@ -68,6 +70,7 @@ func New(options ...ClientOption) *Client {
 		endpoints:   []string{defaultEndpoint},
 		credentials: credentials{fixed: os.Getenv("CODEQ_TOKEN")},
 		retryFor:    30 * time.Second,
+		lanes:       lanes{busy: map[laneKey]*lane{}},
 	}
 	if named := os.Getenv("CODEQ_ENDPOINTS"); named != "" {
 		client.endpoints = strings.Split(named, ",")

@@ -8,8 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -19,6 +17,8 @@ const keyRenewals = 3
 // A creation is a task on its way to the server.
 type creation struct {
 	wire *wireTask
+	// body is wire with its current key.
+	body encoded
 	// key is the zero value if the task has no key of a producer session.
 	key      sessionKey
 	renewals int
@@ -28,7 +28,15 @@ type creation struct {
 	err       *Error
 }
 
-// beginCreation gives a task without an idempotency key one, just before its first request.
+// succeed records the task of an answer. A task without a payload has the one that was sent.
+func (c *creation) succeed(task *Task) {
+	if task.Payload == nil {
+		task.Payload = c.wire.Payload
+	}
+	c.task, c.err = task, nil
+}
+
+// beginCreation gives a task without an idempotency key one, just before its first request. It sets body or err.
 func (c *Client) beginCreation(item *creation) {
 	switch {
 	case item.wire.Key != "":
@@ -39,6 +47,7 @@ func (c *Client) beginCreation(item *creation) {
 		item.key = c.cluster.producer.begin()
 		item.wire.Key = item.key.text
 	}
+	item.body, item.err = item.wire.encode()
 }
 
 // warnOfMissingKey logs once for each queue that the mode of a task without a key has no effect.
@@ -82,6 +91,8 @@ func (c *Client) endCreation(item *creation) {
 }
 
 // Create creates a task in a queue. The payload is any value that can be written as JSON.
+//
+// Concurrent calls share requests. Each call keeps its own result and context, and a single call does not wait for others.
 func (c *Client) Create(ctx context.Context, queue string, payload any, options ...TaskOption) (*Task, error) {
 	created, err := wrap(Creator(c.createEach), c.middleware)(ctx, []NewTask{newTask(queue, payload, options)})
 	if err != nil {
@@ -92,7 +103,7 @@ func (c *Client) Create(ctx context.Context, queue string, payload any, options 
 	return created[0], nil
 }
 
-// createEach creates tasks with one request each, and stops at the first error.
+// createEach creates tasks one after the other, and stops at the first error.
 func (c *Client) createEach(ctx context.Context, tasks []NewTask) ([]*Task, error) {
 	var created []*Task
 	for _, task := range tasks {
@@ -111,14 +122,22 @@ func (c *Client) createEach(ctx context.Context, tasks []NewTask) ([]*Task, erro
 func (c *Client) createOne(ctx context.Context, item *creation) {
 	c.beginCreation(item)
 	defer c.endCreation(item)
+	if item.err == nil {
+		c.createConcurrently(ctx, item)
+	}
+}
+
+// createAlone creates a task with requests of its own.
+func (c *Client) createAlone(ctx context.Context, item *creation, earlier earlierAttempt) {
 	for isDue := true; isDue; isDue = c.renewKey(item) {
-		created := new(Task)
-		answer, err := c.do(ctx, post(tasksPath, item.wire), created)
+		created, call := new(Task), creationOfOne(item.body)
+		call.earlier, earlier = earlier, earlierAttempt{}
+		answer, err := c.do(ctx, call, created)
 		item.maybeDone = answer.maybeDone
 		if !errors.As(err, &item.err) {
 			// After a lost answer, the replayed task is that of an earlier attempt of this call.
 			created.Replayed = answer.replayed && !answer.maybeDone
-			item.task, item.err = created, nil
+			item.succeed(created)
 		}
 	}
 }
@@ -208,10 +227,11 @@ func (c *Client) createAll(ctx context.Context, items []*creation, outage *Error
 	defer func() {
 		for _, item := range items {
 			c.endCreation(item)
-			item.wire = nil
+			item.wire, item.body = nil, nil
 		}
 	}()
-	end, left := time.Now().Add(c.retryFor), slices.Clone(items)
+	end := time.Now().Add(c.retryFor)
+	left := slices.DeleteFunc(slices.Clone(items), func(item *creation) bool { return item.err != nil })
 	for tries := 1; len(left) > 0; tries++ {
 		if failure := c.createOnce(ctx, left, time.Until(end)); failure != nil {
 			text := "the task was not sent, because an earlier request failed: " + failure.Message
@@ -232,38 +252,27 @@ func (c *Client) createAll(ctx context.Context, items []*creation, outage *Error
 // createOnce sends one request, and sets the task or the error of each item. It returns an error if no server accepted
 // or refused the request in time.
 func (c *Client) createOnce(ctx context.Context, items []*creation, longest time.Duration) *Error {
-	tasks := make([]*wireTask, len(items))
+	bodies := make([]encoded, len(items))
 	for place, item := range items {
-		tasks[place] = item.wire
+		bodies[place] = item.body
 	}
-	var answers struct {
-		Results []struct {
-			problem
-			Task     *Task `json:"task"`
-			Replayed bool  `json:"replayed"`
-		} `json:"results"`
-		Warnings []Warning `json:"warnings"`
-	}
-	call := post(tasksPath+"/batch", map[string]any{"tasks": tasks})
+	call := creationOfMany(bodies)
 	call.retryFor = max(longest, time.Nanosecond)
+	var answers createdTasks
 	answer, err := c.do(ctx, call, &answers)
 	var failure *Error
-	if !errors.As(err, &failure) && len(answers.Results) != len(items) {
-		text := fmt.Sprintf("the server returned %d results for %d tasks", len(answers.Results), len(items))
-		failure = &Error{Code: OutcomeUnknown, Message: text}
+	if !errors.As(err, &failure) {
+		failure = answers.checkCount(len(items))
 	}
 	var renewed []*creation
 	for place, item := range items {
 		item.maybeDone = item.maybeDone || answer.maybeDone
-		switch {
-		case failure != nil:
+		if failure != nil {
 			item.err = failure
-		case answers.Results[place].Task == nil:
+		} else if task := answers.task(place, item.maybeDone); task != nil {
+			item.succeed(task)
+		} else {
 			item.err = answers.Results[place].err()
-		default:
-			item.task, item.err = answers.Results[place].Task, nil
-			item.task.Replayed = answers.Results[place].Replayed && !item.maybeDone
-			item.task.Warnings = append(item.task.Warnings, warningsOf(answers.Warnings, place)...)
 		}
 		item.maybeDone = item.maybeDone || item.err != nil && !item.err.Definite
 		if c.renewKey(item) {
@@ -286,15 +295,4 @@ func (c *Client) createOnce(ctx context.Context, items []*creation, longest time
 		return nil
 	}
 	return failure
-}
-
-// warningsOf returns the warnings of a request that are about one of its tasks.
-func warningsOf(all []Warning, place int) []Warning {
-	var own []Warning
-	for _, warning := range all {
-		if field, isOwn := strings.CutPrefix(warning.Field, "tasks["+strconv.Itoa(place)+"]."); isOwn {
-			own = append(own, Warning{field, warning.Detail})
-		}
-	}
-	return own
 }

@@ -226,6 +226,7 @@ func (w *Worker) sendOnce(ctx context.Context, batch []*report, longest time.Dur
 	}
 	call := post(tasksPath+"/batch/results", map[string]any{"results": items})
 	call.retryFor, call.ofWorker, call.endsWithoutCapacity = max(longest, time.Millisecond), true, true
+	call.header = minimalAnswer
 	answer, err := w.client.do(ctx, call, &answers)
 	var failure *Error
 	isTooLarge := errors.As(err, &failure) &&

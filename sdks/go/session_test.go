@@ -203,6 +203,9 @@ func TestCreateManyEndsAtAnOutage(t *testing.T) {
 		pass()
 	}, codeq.RetryFor(0))
 	tasks, err := client.CreateMany(context.Background(), manyTasks(400))
+	// A closed connection does not synchronize the test with the handler.
+	keys.mutex.Lock()
+	defer keys.mutex.Unlock()
 	var failed codeq.BatchError
 	if !errors.As(err, &failed) || len(failed) != 300 || tasks[99] == nil || len(keys.numbers) != 200 {
 		t.Fatalf("expected two requests and 300 errors, found %d keys and %v", len(keys.numbers), err)

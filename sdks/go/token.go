@@ -16,6 +16,8 @@ type credentials struct {
 	// fixed is the token if source is nil.
 	fixed  string
 	source func(ctx context.Context) (string, error)
+	// seesContext says that source is a function of the program.
+	seesContext bool
 	// forget drops a cached token that the server has refused. It can be nil.
 	forget func()
 }
@@ -28,12 +30,14 @@ func Token(token string) ClientOption {
 
 // TokenSource sets a function that returns the current token. The client calls it before each request, also from
 // several goroutines, so it should cache its token. A worker keeps running while the server refuses an expired one.
+//
+// The token may depend on the values of ctx, so only calls of [Client.Create] with the same context share a request.
 func TokenSource(source func(ctx context.Context) (string, error)) ClientOption {
-	return func(c *Client) { c.credentials = credentials{source: source} }
+	return func(c *Client) { c.credentials = credentials{source: source, seesContext: true} }
 }
 
 // TokenFile sets a file that contains the token. The client reads it again every 10 s, and when the server refuses the
-// token. While the file is empty, the previous token applies. It is otherwise the same as [TokenSource].
+// token. While the file is empty, the previous token applies. A worker keeps running while the server refuses an expired one.
 func TokenFile(path string) ClientOption {
 	return func(c *Client) {
 		file := &tokenFile{path: path}
