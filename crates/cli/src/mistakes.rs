@@ -57,15 +57,16 @@ fn is_typed(matches: &ArgMatches, id: &str) -> bool {
 }
 
 /// Stops a command that would delete or cancel at another server than that of its `--profile`, and warns any other.
+/// A profile from `CODEQ_PROFILE` causes only a warning, and only about servers: both variables are defaults.
 fn check_profile(command: &mut Command, matches: &ArgMatches) -> Result<(), Error> {
-    let name = is_typed(matches, "profile").then(|| matches.get_one::<String>("profile")).flatten();
-    let Some(name) = name else { return Ok(()) };
+    let Ok(Some(name)) = matches.try_get_one::<String>("profile") else { return Ok(()) };
+    let is_flag = is_typed(matches, "profile");
     let of_servers = conflict::of_servers(name).filter(|_| !is_typed(matches, "endpoints"));
     let is_destructive = DESTRUCTIVE.contains(&command.get_name()) && !is_typed(matches, "dry_run");
-    if let Some(conflict) = of_servers.as_ref().filter(|_| is_destructive) {
+    if let Some(conflict) = of_servers.as_ref().filter(|_| is_flag && is_destructive) {
         return Err(command.error(ErrorKind::ArgumentConflict, format!("{conflict}, or choose with --endpoints")));
     }
-    let of_tokens = conflict::of_tokens(name).filter(|_| !is_typed(matches, "token_file"));
+    let of_tokens = conflict::of_tokens(name).filter(|_| is_flag && !is_typed(matches, "token_file"));
     of_servers.iter().chain(&of_tokens).for_each(|conflict| output::note(&format!("warning: {conflict}")));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Notices that the environment overrides the profile that a command line names.
+//! Notices that the environment overrides the profile that `--profile` or `CODEQ_PROFILE` names.
 
 use crate::remote::profile;
 use crate::remote::tokens::variable;

@@ -34,6 +34,12 @@ fn a_profile_that_the_environment_overrides_deletes_nothing() {
         assert!(stopped.status == Some(2) && stopped.output.contains("overrides the servers"), "{line}: {stopped:?}");
     }
     assert_eq!(said(&production, "queue get mail --field ready"), "1");
+    let by_variable =
+        run(&["queue", "purge", "mail", "--yes"], &[&environment[..], &[("CODEQ_PROFILE", "staging")]].concat());
+    assert!(
+        by_variable.status == Some(0) && by_variable.output.contains("warning: CODEQ_ENDPOINTS"),
+        "{by_variable:?}"
+    );
     for choice in ["--profile same", &format!("--profile staging --endpoints {}", production.url())] {
         let purged = with_both(&format!("queue purge mail --yes {choice}"));
         assert!(purged.status == Some(0) && !purged.output.contains("overrides"), "{choice}: {purged:?}");
