@@ -19,7 +19,7 @@ pub(crate) struct FailureTexts<'a> {
 impl FailureTexts<'_> {
     /// Keeps only the longest copy of the output of a program, and the log if they are equal.
     pub(crate) fn without_repeats(mut self) -> Self {
-        if !self.kind.starts_with("exit status ") && !self.kind.starts_with("ended by signal ") {
+        if !is_of_program(self.kind) {
             return self;
         }
         let stack = squeezed(self.stack);
@@ -33,6 +33,11 @@ impl FailureTexts<'_> {
         }
         self
     }
+}
+
+/// Whether this type of an error is one that `codeq worker run` reports for a program.
+pub(crate) fn is_of_program(kind: &str) -> bool {
+    kind.starts_with("exit status ") || kind.starts_with("ended by signal ")
 }
 
 fn has_end_of(whole: &str, text: &str) -> bool {

@@ -59,6 +59,18 @@ fn escaped_letters_and_coloured_errors_are_readable() {
     assert!(json.contains(payload) && json.contains(r"\u001b[1;31mError:"), "{json}");
 }
 
+/// Goal: the fields of a task do not repeat the line that its attempt shows.
+#[test]
+fn an_error_of_one_line_is_shown_once() {
+    let server = MemoryServer::start(&[]);
+    for attempts in ["1", "2"] {
+        let id = server.create(attempts, "1", &["--max-attempts", attempts, "--backoff-base", "10m"]);
+        assert_eq!(server.worker(attempts, &["--tasks", "1"], "echo declined >&2; exit 1").end().status, Some(0));
+        let shown = server.line(&format!("task get {id}"));
+        assert_eq!(shown.matches("declined").count(), 1, "{shown}");
+    }
+}
+
 /// Goal: a user finds an order by its number, reads its stack trace, its log and its host, and redrives exactly the
 /// tasks with its error.
 #[test]

@@ -10,6 +10,7 @@ use crate::output;
 use crate::output::fields::find;
 use crate::output::letters::with_letters;
 use crate::output::record::{Format, Record};
+use crate::output::repeats::is_of_program;
 use crate::output::table::cell;
 use crate::remote::wording;
 use crate::tasks::call::{CallArgs, CommandError};
@@ -45,8 +46,16 @@ pub(super) async fn get(client: &Client, target: &Target, args: &CallArgs) -> Re
     if attempts.have_latest_error {
         record.remove("errorStack");
         let errors = [("error", task.error), ("lastError", task.last_error)];
-        for (name, _) in errors.into_iter().filter(|(_, error)| is_trace(error)) {
-            record.remove(name);
+        for (name, error) in errors {
+            if is_trace(error) {
+                record.remove(name);
+            } else if let Some((_, text)) = record.field(name)
+                && is_of_program(task.error_type)
+                && error.starts_with(task.error_type)
+            {
+                // The attempt shows the output of the program.
+                *text = cell(&task.error_type);
+            }
         }
     }
     output::data(&[vec![record.to_text()], attempts.paragraphs()].concat().join("\n\n"));
