@@ -36,10 +36,18 @@ impl<'a> DiskSet<'a> {
         if self.count == self.table.slots / 2 {
             self.table = self.table.doubled(self.directory).with_context(|| failure(self.directory))?;
         }
-        let [high, low] = [0_u8, 1].map(|half| u128::from(self.hasher.hash_one((half, text))));
-        let is_new = self.table.insert(((high << 64) | low).max(1)).with_context(|| failure(self.directory))?;
+        let is_new = self.table.insert(self.digest(text)).with_context(|| failure(self.directory))?;
         self.count += u64::from(is_new);
         Ok(is_new)
+    }
+
+    pub(super) fn contains(&self, text: &str) -> anyhow::Result<bool> {
+        Ok(self.table.free_slot(self.digest(text)).with_context(|| failure(self.directory))?.is_none())
+    }
+
+    fn digest(&self, text: &str) -> u128 {
+        let [high, low] = [0_u8, 1].map(|half| u128::from(self.hasher.hash_one((half, text))));
+        ((high << 64) | low).max(1)
     }
 }
 
@@ -60,12 +68,18 @@ impl Table {
     }
 
     fn insert(&self, digest: u128) -> io::Result<bool> {
+        let Some(slot) = self.free_slot(digest)? else { return Ok(false) };
+        self.file.write_all_at(&digest.to_le_bytes(), slot * SLOT_BYTES).map(|()| true)
+    }
+
+    /// Returns the slot for a digest, or `None` if the table has it.
+    fn free_slot(&self, digest: u128) -> io::Result<Option<u64>> {
         let (mut slot, mut bytes) = (digest as u64 % self.slots, [0; SLOT_BYTES as usize]);
         loop {
             self.file.read_exact_at(&mut bytes, slot * SLOT_BYTES)?;
             match u128::from_le_bytes(bytes) {
-                0 => return self.file.write_all_at(&digest.to_le_bytes(), slot * SLOT_BYTES).map(|()| true),
-                found if found == digest => return Ok(false),
+                0 => return Ok(Some(slot)),
+                found if found == digest => return Ok(None),
                 _ => slot = (slot + 1) % self.slots,
             }
         }

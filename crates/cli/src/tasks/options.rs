@@ -40,7 +40,7 @@ pub(crate) struct TaskOptionArgs {
     attempt_timeout: Option<Duration>,
     /// Ordering key. Tasks of the queue with the same key run one after the other.
     #[arg(long, value_name = "KEY")]
-    ordering_key: Option<String>,
+    pub(super) ordering_key: Option<String>,
     /// Fairness key, for example a customer. The keys of the queue take turns.
     #[arg(long, value_name = "KEY")]
     fairness_key: Option<String>,

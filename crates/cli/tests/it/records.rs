@@ -60,7 +60,56 @@ fn a_doubt_gets_a_warning() {
     let file = &b"name;due\nZo\xeb;1\nBob;2\nTotal;3\n"[..];
     let warnings = ["Windows-1252, line 2 has the character ë", "line 4 looks like a total", "Zoë"];
     expect(send(&server, "task create mail --file - --dry-run", file), 0, &warnings);
+    let joined = "id,size\n1,\"\n2,5\"\n";
+    expect(send(&server, "task create mail --file - --dry-run", joined), 0, &["quotes join lines 2 to 3"]);
     server.stop();
+}
+
+/// Goal: the user learns that a key can expire while its task waits.
+#[test]
+fn a_start_beyond_the_idempotency_window_gets_a_warning() {
+    let server = MemoryServer::start(&[]);
+    server.line("queue policy set brief --idempotency-window 1h");
+    for (flags, warning) in [
+        ("mail --run-at-column at --dry-run", Some("line 3: the task becomes ready after its idempotency key")),
+        ("mail --run-at-column at --dry-run --idempotency-mode until-ended", None),
+        ("mail --delay 2h", None),
+        ("brief --delay 2h", Some("which takes 1h")),
+    ] {
+        let create = format!("task create {flags} --file - --idempotency-key-column id");
+        let (status, output) = send(&server, &create, "id,at\n1,\n2,2999-01-01T00:00:00Z\n");
+        let is_expected = warning.map_or(!output.contains("has expired"), |warning| output.contains(warning));
+        assert!(status == 0 && is_expected, "{flags}: {output}");
+    }
+    server.stop();
+}
+
+/// Goal: a file leaves no gap in an ordering key. `--lines` continues after a rejected line, and says so.
+#[test]
+fn a_refused_record_holds_up_its_ordering_key() {
+    let server = MemoryServer::start(&["--limits-max-payload-bytes", "1KiB"]);
+    let input = format!("{{\"k\":1}}\n{{\"k\":1,\"x\":\"{}\"}}\n{{\"k\":1}}\n{{\"k\":2}}\n", "x".repeat(2_000));
+    let held = ["line 3: the client has not sent this task", "created 2, existed 0, failed 2"];
+    let (status, output) = send(&server, "task create file --file - --ordering-key-column k", input.clone());
+    assert!(status != 0 && held.iter().all(|part| output.contains(part)), "{output}");
+    let continued = ["warning: the ordering key continues without line 2", "1 of 4 lines failed"];
+    expect(send(&server, "task create lines --lines --ordering-key k", input), 1, &continued);
+    assert_eq!([tasks(&server, "file").len(), tasks(&server, "lines").len()], [2, 3]);
+    server.stop();
+}
+
+/// Goal: no line can overtake one that the server may still create. Method: a server that never answers.
+#[test]
+fn ordered_lines_end_at_an_unknown_outcome() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let args = ["task", "create", "mail", "--lines", "--ordering-key", "k", "--timeout", "1s"];
+    let mut command = crate::process::codeq(&args, &[("CODEQ_ENDPOINTS", &url)]);
+    command.stderr(std::process::Stdio::piped());
+    let end = crate::task::feed(command, "1\n2\n").join().unwrap();
+    let output = String::from_utf8_lossy(&end.stderr);
+    assert!(end.status.code() == Some(1) && output.contains("line 1: the outcome is unknown"), "{output}");
+    assert!(output.contains("no later line was sent") && !output.contains("line 2"), "{output}");
 }
 
 /// Goal: the check knows the limits of a payload.
@@ -119,9 +168,43 @@ fn a_batch_takes_a_file() {
     let rows = format!("{add} --queue video --ordering-key-column user --part-size 2 --idempotency-key rows");
     expect(send(&server, &rows, file), 0, &["sent 3; the batch had 0, and now has 3"]);
     expect(send(&server, &rows, file), 0, &["sent 3; the batch had 3, and now has 3"]);
+    let advice = ["other content for line 4 with", "codeq task edit"];
+    let (status, output) = send(&server, &rows, file.replace("c.mp4", "d.mp4"));
+    assert!(status != 0 && advice.iter().all(|part| output.contains(part)) && !output.contains("repeat"), "{output}");
     expect(send(&server, &add, "[{\"queue\": \"video\",\n\"payload\": 1}]"), 0, &["now has 4"]);
     let tasks = tasks(&server, "video");
     assert_eq!((tasks.len(), &tasks[1]["orderingKey"]), (4, &json!("bob")));
+    server.stop();
+}
+
+/// Goal: a mistake in a later part of a file leaves the batch empty.
+#[test]
+fn the_tasks_of_a_batch_are_checked_first() {
+    let server = MemoryServer::start(&[]);
+    let batch = server.line(r#"batch create {"open":true} --field id"#);
+    let add = format!("batch add {} --file - --part-size 1", batch.trim());
+    let file = |second: &str| {
+        [r#""name":"a""#, second, r#""name":"c""#]
+            .map(|more| format!("{{\"queue\":\"q\",\"payload\":1,{more}}}\n"))
+            .concat()
+    };
+    for (second, error) in [
+        (r#""priority":"high""#, "line 2: invalid task"),
+        (r#""delay":5"#, "line 2: unknown name \"delay\"; use delaySeconds"),
+        (r#""run_at":"tomorrow""#, "line 2: \"tomorrow\" is not"),
+        (r#""expiresAt":"soon""#, "line 2: expiresAt"),
+        (r#""labels":{"a":1}"#, "line 2: labels"),
+        (r#""cron":"@daily""#, "line 2: cron"),
+        (r#""name":"a""#, "line 2: an earlier record has the same name"),
+        (r#""dependsOn":[7]"#, "line 2: an item of dependsOn"),
+        (r#""dependsOn":["a"],"ifFailed":"skip""#, "line 2: ifFailed"),
+        (r#""dependsOn":["c"]"#, "line 3: line 2 depends on \"c\""),
+        (r#""dependsOn":["x"]"#, "line 2: dependsOn has \"x\""),
+    ] {
+        expect(send(&server, &add, file(second)), 1, &[error, "no task was created"]);
+    }
+    expect(send(&server, &add, file(r#""dependsOn":[{"name":"a","ifFailed":"run"}]"#)), 0, &["had 0, and now has 3"]);
+    expect(send(&server, &add, r#"{"queue":"q","payload":1,"dependsOn":["c"]}"#), 0, &["now has 4"]);
     server.stop();
 }
 

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Args;
-use client::{Answer, AnyRequest, Client, Error, Repeat, Warning};
+use client::{Answer, AnyRequest, Client, Code, Error, Repeat, Warning};
 use serde_json::value::RawValue;
 
 use crate::exit::usage_error;
@@ -127,17 +127,12 @@ pub(super) async fn add_parts<'a>(
             bytes += line.json.len();
             part.push(line);
         }
-        let (first, tasks) = (part[0].number, part.iter().map(|line| &*line.json).collect::<Vec<_>>());
+        let tasks: Vec<&str> = part.iter().map(|line| &*line.json).collect();
         let when_full = args.when_full.as_ref().map(|choice| format!(r#","whenFull":"{choice}""#)).unwrap_or_default();
         let body = format!("{{\"tasks\":[{}]{when_full}}}", tasks.join(","));
         let key_of_part = format!("{key}/{sent}");
-        let answer = change(client, &target.path("/tasks"), body, &key_of_part).await.map_err(|error| {
-            output::note(&format!(
-                "the tasks before line {first} are in the batch; to continue, repeat the command with \
-                 --idempotency-key {key}"
-            ));
-            CommandError::JsonRequest(with_line(error, &part))
-        })?;
+        let answer = change(client, &target.path("/tasks"), body, &key_of_part).await;
+        let answer = answer.map_err(|error| explain(error, &part, &key))?;
         for Warning { field, detail, .. } in answer.warnings() {
             if warned.insert(detail.clone()) {
                 output::note(&format!("warning: {}: {detail}", line_of(&field, &part).unwrap_or(field)));
@@ -158,6 +153,27 @@ fn read_lines<'a>(text: &'a str, queues: &mut Queues) -> anyhow::Result<Vec<Line
         lines.push(Line { number, json });
     }
     Ok(lines)
+}
+
+/// Says what has become of the input after a part has failed, and how to continue.
+fn explain(mut error: Error, part: &[Line<'_>], key: &str) -> CommandError {
+    let (first, last) = (part[0].number, part[part.len() - 1].number);
+    match &mut error {
+        // The server advises another key, with which the command would add the earlier tasks again.
+        Error::Refused(problem) if problem.code == Code::IdempotencyConflict.name() => {
+            let lines = if first == last { format!("line {first}") } else { format!("lines {first} to {last}") };
+            problem.detail = format!(
+                "the batch has received other content for {lines} with --idempotency-key {key}, and no later line was \
+                 sent. The tasks are unchanged; change one with `codeq task edit`, and add only the new records with a \
+                 new key"
+            );
+        }
+        _ => output::note(&format!(
+            "the tasks before line {first} are in the batch; to continue, repeat the command with --idempotency-key \
+             {key}"
+        )),
+    }
+    CommandError::JsonRequest(with_line(error, part))
 }
 
 /// Names the line of the input in the error of a request whose tasks are the first of `lines`.

@@ -6,6 +6,7 @@ use anyhow::anyhow;
 use client::{AnyRequest, Client, Error, NewTask};
 use serde::Deserialize;
 use serde_json::value::to_raw_value;
+use server::batch_limits::TASKS_MAX;
 
 use crate::output;
 use crate::remote::tokens::Side;
@@ -13,15 +14,13 @@ use crate::tasks::batch::add::{AddArgs, Line, add_parts};
 use crate::tasks::batch::definition::Queues;
 use crate::tasks::batch::show::get;
 use crate::tasks::batch::target::BatchArgs;
+use crate::tasks::batch::task_check::TaskCheck;
 use crate::tasks::call::CommandError;
-use crate::tasks::received::Members;
-use crate::tasks::records::args::RecordArgs;
-use crate::tasks::records::check::{check, check_payload, show_first};
-use crate::tasks::records::fields::{Columns, Fields};
+use crate::tasks::disk_set::DiskSet;
+use crate::tasks::records::check::{check, show_first};
+use crate::tasks::records::fields::Columns;
+use crate::tasks::records::limits::Limits;
 use crate::tasks::records::spool::Entry;
-
-/// The server's limit for the tasks of a batch.
-const BATCH_SIZE_MAX: u64 = 1_000_000;
 
 pub(super) async fn add_file(args: &AddArgs) -> Result<(), CommandError> {
     let (records, mut queues) = (&args.records, Queues::default());
@@ -29,27 +28,38 @@ pub(super) async fn add_file(args: &AddArgs) -> Result<(), CommandError> {
     if columns.are_given() && args.queue.is_none() {
         return Err(anyhow!("the flags that name a column require --queue; without it, each record is a task").into());
     }
+    let client = (!records.dry_run).then(|| args.target.call.endpoint.client(Side::Producer)).transpose()?;
+    let mut limits = Limits::new(records);
+    if let (Some(client), Some(queue)) = (&client, &args.queue) {
+        limits = limits.with_policy(client, queue).await;
+    }
+    let directory = std::env::temp_dir();
+    let mut tasks = TaskCheck::new(&limits, DiskSet::new(&directory)?);
     let spool = check(records, columns, |entry| {
-        match &args.queue {
-            Some(queue) => wrap_payload(entry, queue, records)?,
-            None => check_task(entry, records)?,
+        if let Some(queue) = &args.queue {
+            wrap_payload(entry, queue, &limits)?;
         }
         queues.read_task(&mut entry.json);
-        Ok(())
+        if args.queue.is_none() { tasks.check(entry) } else { Ok(()) }
     })?;
-    if spool.total > BATCH_SIZE_MAX {
-        return Err(
-            anyhow!("the file has {} records, and a batch has at most {BATCH_SIZE_MAX} tasks", spool.total).into()
-        );
+    if spool.total > TASKS_MAX as u64 {
+        return Err(anyhow!("the file has {} records, and a batch has at most {TASKS_MAX} tasks", spool.total).into());
     }
-    if records.dry_run {
+    let outside = tasks.outside.iter().min_by_key(|(_, line)| **line);
+    let outside = outside.map(|(name, line)| format!("line {line}: dependsOn has {name:?}, which no record has"));
+    let Some(client) = client else {
+        if let Some(outside) = outside {
+            output::note(&format!("warning: {outside}; the batch must have this task already"));
+        }
         return Ok(show_first(spool, |entry| Ok(entry.json.get().to_owned()))?);
-    }
-    let client = args.target.call.endpoint.client(Side::Producer)?;
+    };
     queues.check_spelling(&client).await;
     let total = spool.total;
     let line = |entry: Entry| Line { number: entry.line, json: entry.json.get().to_owned().into() };
     let before = task_count(&client, &args.target).await?;
+    if let Some(outside) = outside.filter(|_| before == 0) {
+        return Err(anyhow!("no task was created: {outside}").into());
+    }
     add_parts(&client, args, spool.map(|entry| entry.map(line)), total).await?;
     let after = task_count(&client, &args.target).await?;
     output::note(&format!("tasks: sent {total}; the batch had {before}, and now has {after}"));
@@ -66,22 +76,9 @@ async fn task_count(client: &Client, target: &BatchArgs) -> Result<u64, Error> {
 }
 
 /// Replaces a payload with its task.
-fn wrap_payload(entry: &mut Entry, queue: &str, args: &RecordArgs) -> Result<(), String> {
-    check_payload(&entry.json, args)?;
+fn wrap_payload(entry: &mut Entry, queue: &str, limits: &Limits) -> Result<(), String> {
+    limits.check_payload(&entry.json)?;
     let task = NewTask::new(queue, &entry.json).map_err(|why| why.to_string())?;
     entry.json = to_raw_value(&entry.fields.add_to(task)).expect("a task is JSON");
     Ok(())
-}
-
-fn check_task(entry: &Entry, args: &RecordArgs) -> Result<(), String> {
-    let task: Members = serde_json::from_str(entry.json.get()).unwrap_or_default();
-    let has = |wanted: &str| task.keys().any(|name| name.eq_ignore_ascii_case(wanted));
-    if !(has("command") || has("queue")) || !has("payload") {
-        return Err("a task needs a queue and a payload; if the records are payloads, give --queue".into());
-    }
-    if has("idempotencyKey") {
-        return Err("a task of a batch has no idempotencyKey; give --idempotency-key for the whole file".into());
-    }
-    task.get("payload").map_or(Ok(()), |payload| check_payload(payload, args))?;
-    Fields::check_task(&task)
 }

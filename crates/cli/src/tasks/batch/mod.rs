@@ -8,6 +8,7 @@ mod repair;
 mod results;
 pub(super) mod show;
 mod target;
+mod task_check;
 
 use std::process::ExitCode;
 

@@ -5,9 +5,6 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
 
-/// The default of the server's setting `limits.maxPayloadBytes`.
-const PAYLOAD_BYTES_DEFAULT: usize = 1 << 20;
-
 #[derive(Args, Default)]
 #[group(id = "records", requires = "file", conflicts_with = "lines")]
 pub(crate) struct RecordArgs {
@@ -43,7 +40,8 @@ pub(crate) struct RecordArgs {
     /// header.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(super) columns: Vec<String>,
-    /// Largest payload that the check accepts, for a server with another limits.maxPayloadBytes. Default: 1048576.
+    /// Largest payload that the check accepts, for a server with another limits.maxPayloadBytes. Default: the default
+    /// of that setting.
     #[arg(long, value_name = "BYTES")]
     pub(super) max_payload_bytes: Option<usize>,
 }
@@ -61,10 +59,6 @@ pub(super) enum FileFormat {
 }
 
 impl RecordArgs {
-    pub(super) fn payload_bytes_max(&self) -> usize {
-        self.max_payload_bytes.unwrap_or(PAYLOAD_BYTES_DEFAULT)
-    }
-
     pub(super) fn describes_table(&self) -> bool {
         self.delimiter.is_some() || self.header_line.is_some() || !self.columns.is_empty()
     }

@@ -6,8 +6,6 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
-use api::json::{DEPTH_MAX, is_too_deep};
-use serde_json::value::RawValue;
 
 use crate::output;
 use crate::output::progress::{Progress, bar};
@@ -27,9 +25,6 @@ const SHOWN_TASKS: usize = 5;
 /// Number of records between two updates of the progress.
 const PROGRESS_RECORDS: u64 = 5_000;
 
-/// The levels that a request adds around a payload.
-const ENVELOPE: &str = "[[[";
-
 /// Reads the whole input and prints the invalid records. `accept` has the rules of the command, and can replace the
 /// JSON of an entry.
 pub(crate) fn check(
@@ -39,7 +34,7 @@ pub(crate) fn check(
 ) -> anyhow::Result<Spool> {
     let file = open(args.file.as_deref().expect("the command has --file"))?;
     let size = file.metadata().ok().filter(|found| found.is_file()).map(|found| found.len());
-    let mut reader = Reader::new(&file, args, output::note)?;
+    let mut reader = Reader::new(&file, args, &columns.named(), output::note)?;
     if let Reader::Table(table) = &reader {
         output::note(&format!("note: {}", table.description()));
     }
@@ -90,21 +85,6 @@ fn open(name: &Path) -> anyhow::Result<File> {
         bail!("standard input is a terminal; give --file the name of a file, or use a pipe");
     }
     Ok(io::stdin().as_fd().try_clone_to_owned().context("cannot read standard input")?.into())
-}
-
-/// Checks the size and the depth of a payload.
-pub(crate) fn check_payload(payload: &RawValue, args: &RecordArgs) -> Result<(), String> {
-    let (bytes, bytes_max) = (payload.get().len(), args.payload_bytes_max());
-    if bytes > bytes_max {
-        return Err(format!(
-            "the payload has {bytes} bytes, and the maximum is {bytes_max}; if the server accepts more, give \
-             --max-payload-bytes"
-        ));
-    }
-    if bytes > DEPTH_MAX && is_too_deep([ENVELOPE, payload.get()].concat().as_bytes()) {
-        return Err(format!("the payload is nested deeper than {} levels", DEPTH_MAX - ENVELOPE.len()));
-    }
-    Ok(())
 }
 
 /// Prints the first tasks, one in a line. `task` returns the JSON that the command would send.

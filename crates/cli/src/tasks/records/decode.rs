@@ -1,6 +1,7 @@
 //! Decodes a stream to UTF-8 with LF as line endings.
 //!
-//! A byte-order mark decides the encoding. Without one, the first character outside ASCII does.
+//! A byte-order mark decides the encoding. Without one, the first character outside ASCII does. A final Ctrl-Z is no
+//! part of the text.
 
 use std::io::{self, BufRead, Read};
 
@@ -10,6 +11,12 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, W
 use crate::pipes::refuse_wrapped;
 
 const CHUNK_BYTES: usize = 32 << 10;
+
+/// Ctrl-Z, with which `copy` of Windows and older programs end a file.
+const END_MARK: u8 = 0x1a;
+
+/// Maximum length of the end marks and line endings that are dropped at the end. Some programs fill a block with them.
+const END_BYTES_MAX: usize = 128;
 
 /// Western words have fewer letters outside ASCII in a row. Cyrillic, Greek and Asian words have more.
 const FOREIGN_RUN_BYTES: usize = 4;
@@ -49,6 +56,8 @@ pub(crate) struct Text<R> {
     bytes: Vec<u8>,
     text: Vec<u8>,
     consumed: usize,
+    /// An end mark after `text`, with its line endings. It is text if other text follows.
+    possible_end: Vec<u8>,
     /// The line at the end of `text`.
     line: u64,
     after_return: bool,
@@ -81,6 +90,7 @@ impl<R: Read> Text<R> {
             bytes,
             text,
             consumed: 0,
+            possible_end: Vec::new(),
             line: 1,
             after_return: false,
             has_ended: false,
@@ -88,9 +98,20 @@ impl<R: Read> Text<R> {
     }
 
     /// Replaces `text` with the next part.
-    fn decode(&mut self) -> io::Result<()> {
+    fn refill(&mut self) -> io::Result<()> {
         self.text.clear();
         self.consumed = 0;
+        self.text.append(&mut self.possible_end);
+        self.decode()?;
+        let tail = self.text.iter().rev().take(END_BYTES_MAX).take_while(|byte| matches!(**byte, END_MARK | b'\n'));
+        if let Some(start) = (self.text.len() - tail.count()..self.text.len()).find(|at| self.text[*at] == END_MARK) {
+            self.possible_end = self.text.split_off(start);
+        }
+        Ok(())
+    }
+
+    /// Appends the next part to `text`.
+    fn decode(&mut self) -> io::Result<()> {
         let is_last = self.source.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut self.bytes)? < CHUNK_BYTES;
         let mut bytes = std::mem::take(&mut self.bytes);
         if self.decoder.is_none() {
@@ -167,7 +188,7 @@ fn doubt_of_windows_1252(bytes: &[u8]) -> Option<usize> {
 impl<R: Read> BufRead for Text<R> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         while self.consumed == self.text.len() && !self.has_ended {
-            self.decode()?;
+            self.refill()?;
         }
         Ok(&self.text[self.consumed..])
     }

@@ -1,5 +1,6 @@
 //! Takes the keys and the start time of a task from its record, and checks them by the rules of the server.
 
+use api::v1::CreateBody;
 use api::v1::limits::{IDEMPOTENCY_KEY_BYTES_MAX, TASK_KEY_BYTES_MAX};
 use client::NewTask;
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,10 @@ impl<'a> Columns<'a> {
         self.names.iter().any(Option::is_some)
     }
 
+    pub(super) fn named(&self) -> Vec<&'a str> {
+        self.names.into_iter().flatten().collect()
+    }
+
     pub(super) fn read(&mut self, record: &RawValue) -> Result<Fields, String> {
         if !self.are_given() {
             return Ok(Fields::default());
@@ -78,9 +83,10 @@ impl<'a> Columns<'a> {
 
 impl Fields {
     /// Checks the fields of a task in the JSON of the API.
-    pub(crate) fn check_task(task: &Members) -> Result<(), String> {
-        let (ordering_key, fairness_key) = (text(task, "orderingKey")?, text(task, "fairnessKey")?);
-        Fields { idempotency_key: None, ordering_key, fairness_key, run_at: text(task, "runAt")? }.checked().map(drop)
+    pub(crate) fn check_task(task: &CreateBody<'_>) -> Result<(), String> {
+        let [ordering_key, fairness_key, run_at] = [&task.ordering_key, &task.fairness_key, &task.run_at]
+            .map(|text| text.as_deref().filter(|text| !text.is_empty()).map(str::to_owned));
+        Fields { idempotency_key: None, ordering_key, fairness_key, run_at }.checked().map(drop)
     }
 
     fn checked(self) -> Result<Fields, String> {

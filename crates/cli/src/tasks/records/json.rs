@@ -10,6 +10,12 @@ use serde_json::value::RawValue;
 use crate::tasks::received::Members;
 use crate::tasks::records::{RECORD_BYTES_MAX, Record, too_large};
 
+/// Number of levels of an object in which a list of records is sought.
+const WRAPPER_DEPTH_MAX: usize = 8;
+
+/// Length of the invalid text that an error shows.
+const EXCERPT_CHARS: usize = 12;
+
 pub(super) struct JsonRecords<R> {
     text: R,
     is_array: bool,
@@ -37,12 +43,18 @@ impl<R: BufRead> JsonRecords<R> {
             && !self.is_array
             && self.count == 1
             && self.skip_space()?.is_none()
-            && let Some(name) = wrapped_list(json)
+            && let Some(what) = wrapped_records(json)
         {
             bail!(
-                "the input is one object with a list in {name:?}; extract the list, for example with jq, or give \
-                 --format jsonl for a single task"
+                "the input is one object with {what}; extract the records, for example with jq, or give --format \
+                 jsonl for a single task"
             );
+        }
+        if self.is_detected && json.as_ref().is_ok_and(|json| is_list_of_objects(json.get())) {
+            let format = if self.is_array { "json" } else { "jsonl" };
+            let why =
+                format!("the record is a list of objects; unpack it, or give --format {format} if it is one task");
+            return Ok(Some(Record { line, json: Err(why) }));
         }
         Ok(Some(Record { line, json }))
     }
@@ -110,9 +122,14 @@ impl<R: BufRead> JsonRecords<R> {
             self.text.consume(length);
             if bytes.len() > RECORD_BYTES_MAX {
                 let cause = serde_json::from_slice::<&RawValue>(&bytes).err().filter(|why| !why.is_eof());
+                let advice = if self.is_array || self.count > 0 {
+                    "check its quotes and brackets, or store large data elsewhere"
+                } else {
+                    "if it contains the list of records, extract that, for example with jq; otherwise check its quotes"
+                };
                 return Err(match cause {
-                    Some(why) => anyhow!("line {line}: {}", invalid(&why, line)),
-                    None => anyhow!(too_large(line, "check its quotes and brackets, or store large data elsewhere")),
+                    Some(why) => anyhow!("line {line}: {}", invalid(&why, &bytes, line)),
+                    None => anyhow!(too_large(line, advice)),
                 });
             }
             if end.is_some() || length == 0 {
@@ -121,7 +138,7 @@ impl<R: BufRead> JsonRecords<R> {
         }
         let json = serde_json::from_slice(&bytes).map_err(|why| {
             // The parser of values names a trailing comma as such.
-            invalid(&serde_json::from_slice::<serde_json::Value>(&bytes).err().unwrap_or(why), line)
+            invalid(&serde_json::from_slice::<serde_json::Value>(&bytes).err().unwrap_or(why), &bytes, line)
         });
         match json {
             // The start of the next record is unknown.
@@ -132,9 +149,17 @@ impl<R: BufRead> JsonRecords<R> {
 }
 
 /// Describes a syntax error in a record that begins in the line `first`.
-fn invalid(why: &serde_json::Error, first: u64) -> String {
+fn invalid(why: &serde_json::Error, record: &[u8], first: u64) -> String {
     let text = why.to_string();
-    let cause = text.split(" at line ").next().unwrap_or_default();
+    let mut cause = text.split(" at line ").next().unwrap_or_default().to_owned();
+    // The parser's words alone do not point to a comment, to `NaN` or to a single quote.
+    let line = record.split(|byte| *byte == b'\n').nth(why.line().saturating_sub(1)).unwrap_or_default();
+    if cause == "expected value"
+        && let Some(rest) = line.get(why.column().saturating_sub(1)..)
+    {
+        let found: String = String::from_utf8_lossy(rest).chars().take(EXCERPT_CHARS).collect();
+        cause = format!("expected value, found {found:?}");
+    }
     match why.line() as u64 {
         _ if why.is_eof() => "invalid JSON: the value is incomplete; check its quotes and brackets".into(),
         ..=1 => format!("invalid JSON: {cause} at byte {} of the record", why.column()),
@@ -142,10 +167,25 @@ fn invalid(why: &serde_json::Error, first: u64) -> String {
     }
 }
 
-/// Returns the name of a member that is a list of objects, as in the response of an API.
-fn wrapped_list(json: &RawValue) -> Option<String> {
+/// Describes the records that an object seems to contain, as the response of an API does.
+fn wrapped_records(json: &RawValue) -> Option<String> {
     let members: Members = serde_json::from_str(json.get()).ok()?;
-    members.into_iter().find(|(_, value)| is_list_of_objects(value.get())).map(|(name, _)| name)
+    let is_map = members.len() > 1 && members.values().all(|value| value.get().starts_with('{'));
+    let list = path_of_list(&members, true, WRAPPER_DEPTH_MAX).map(|path| format!("a list in {path:?}"));
+    list.or_else(|| is_map.then(|| "an object in each member".into()))
+}
+
+/// Returns the path of a list of objects or of lists, or of any list that is the only content. `is_alone`: the outer
+/// objects have no other members.
+fn path_of_list(members: &Members, is_alone: bool, depth: usize) -> Option<String> {
+    let is_alone = is_alone && members.len() == 1;
+    members.iter().find_map(|(name, value)| match value.get().strip_prefix('[') {
+        Some(items) => (is_alone || items.trim_start().starts_with(['{', '['])).then(|| name.clone()),
+        None => {
+            let inner = path_of_list(&serde_json::from_str(value.get()).ok()?, is_alone, depth.checked_sub(1)?)?;
+            Some(format!("{name}.{inner}"))
+        }
+    })
 }
 
 /// Whether JSON begins like an array of objects.

@@ -2,43 +2,47 @@
 
 use std::cmp::Reverse;
 
-use anyhow::{bail, ensure};
-use csv::{ReaderBuilder, StringRecord};
+use anyhow::ensure;
+use csv::ReaderBuilder;
 
-use crate::tasks::records::args::RecordArgs;
+use crate::tasks::records::args::{FileFormat, RecordArgs};
+use crate::tasks::records::header::{Row, TITLE_ROWS_MAX, header_line, refuse_rule};
 
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// Number of rows with content that the detection reads.
 const SAMPLE_ROWS: usize = 50;
 
-/// Maximum number of rows with content that are skipped as a title without `--header-line`.
-const TITLE_ROWS_MAX: usize = 5;
-
 pub(super) struct Layout {
     pub(super) delimiter: u8,
     /// The line of the header, or of the first row if there is no header.
     pub(super) first_line: u64,
     pub(super) has_header: bool,
-}
-
-/// A row with content.
-struct Row {
-    line: u64,
-    cells: StringRecord,
+    /// Whether the program that wrote the table may not know quotes. Many that write TSV do not.
+    pub(super) may_have_stray_quotes: bool,
 }
 
 impl Layout {
-    /// `head` is the start of the text. `delimiter` is the one that a flag has named.
-    pub(super) fn detect(head: &str, delimiter: Option<u8>, args: &RecordArgs) -> anyhow::Result<Layout> {
+    /// `head` is the start of the text. `named` has the columns that flags name.
+    pub(super) fn detect(head: &str, args: &RecordArgs, named: &[&str]) -> anyhow::Result<Layout> {
+        let delimiter = args.delimiter.or((args.format == Some(FileFormat::Tsv)).then_some(b'\t'));
         let declared = declared_delimiter(head);
         let start = args.header_line.unwrap_or(1 + u64::from(declared.is_some()));
         let skipped: usize = head.split_inclusive('\n').take(start as usize - 1).map(str::len).sum();
         let sample = |delimiter| rows(&head[skipped..], start, delimiter);
         let delimiter = delimiter.or(declared).map_or_else(|| best_delimiter(sample), Ok)?;
-        let is_given = args.header_line.is_some() || !args.columns.is_empty();
-        let first_line = if is_given { start } else { header_line(&sample(delimiter))?.unwrap_or(start) };
-        Ok(Layout { delimiter, first_line, has_header: args.header_line.is_some() || args.columns.is_empty() })
+        let first_line = if args.header_line.is_some() || !args.columns.is_empty() {
+            refuse_rule(&sample(delimiter))?;
+            start
+        } else {
+            header_line(&sample(delimiter), named)?.unwrap_or(start)
+        };
+        Ok(Layout {
+            delimiter,
+            first_line,
+            has_header: args.header_line.is_some() || args.columns.is_empty(),
+            may_have_stray_quotes: delimiter == b'\t' && args.format != Some(FileFormat::Csv),
+        })
     }
 }
 
@@ -83,48 +87,4 @@ fn best_delimiter(sample: impl Fn(u8) -> Vec<Row>) -> anyhow::Result<u8> {
         names[1]
     );
     Ok(first)
-}
-
-/// Returns the line of the first row that fills most columns. The rows before it are a title.
-fn header_line(rows: &[Row]) -> anyhow::Result<Option<u64>> {
-    let mut filled: Vec<usize> = rows.iter().map(Row::filled).collect();
-    filled.sort_unstable();
-    let Some(usual) = filled.get(filled.len() / 2) else { return Ok(None) };
-    let is_wide = |row: &Row| row.filled() > 1 && row.filled() * 2 > *usual;
-    let index = rows.iter().take(TITLE_ROWS_MAX + 1).position(is_wide).unwrap_or(0);
-    let Row { line, cells } = &rows[index];
-    if let Some(above) = rows[..index].last() {
-        // A single column of texts such as `Doe, Jane` looks like a title above two columns.
-        let is_set_apart = above.line + 1 < *line || above.cells.len() > 1 || cells.len() > 2;
-        ensure!(
-            is_set_apart && index + 1 < rows.len(),
-            "the header can be line {} or line {line}; give --header-line, and --delimiter if line {line} is one cell",
-            rows[0].line
-        );
-    }
-    if let Some(cell) = cells.iter().map(str::trim).find(|cell| looks_like_data(cell)) {
-        let cell: String = cell.chars().take(40).collect();
-        bail!(
-            "line {line}: {cell:?} looks like data, not like the name of a column; name the columns with --columns, or \
-             the line of the header with --header-line"
-        );
-    }
-    Ok(Some(*line))
-}
-
-/// Whether a cell is a number, a date, an address or JSON.
-fn looks_like_data(cell: &str) -> bool {
-    let digits = cell.bytes().filter(u8::is_ascii_digit).count();
-    let is_email = cell.split_once('@').is_some_and(|(name, host)| !name.is_empty() && host.contains('.'));
-    digits > 0 && digits > cell.chars().filter(|char| char.is_alphabetic()).count() * 2
-        || is_email
-        || cell.contains("://")
-        || cell.starts_with('{')
-        || cell.starts_with("[{")
-}
-
-impl Row {
-    fn filled(&self) -> usize {
-        self.cells.iter().filter(|cell| !cell.trim().is_empty()).count()
-    }
 }

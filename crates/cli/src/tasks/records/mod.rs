@@ -9,17 +9,21 @@
 //! | `decode` | turns bytes into text |
 //! | `reader` | chooses the format |
 //! | `json` | splits JSON into records |
-//! | `layout`, `quotes`, `table` | find the delimiter and the header of a table, check its quotes, and read its rows |
+//! | `layout`, `header` | find the delimiter and the header of a table |
+//! | `quotes`, `table` | check the quotes of a table, and read its rows |
 //! | `outliers` | notices rows that are probably no records |
 //! | `fields` | takes the keys and the time of a task from its record |
+//! | `limits` | has the limits of the server and of the queue that apply to records |
 //! | `check` | checks all records, and keeps them in a `spool` until they are sent |
 
 pub(super) mod args;
 pub(super) mod check;
 pub(super) mod decode;
 pub(super) mod fields;
+mod header;
 pub(super) mod json;
 mod layout;
+pub(super) mod limits;
 mod outliers;
 mod quotes;
 mod reader;

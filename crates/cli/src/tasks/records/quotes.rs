@@ -8,7 +8,7 @@ use crate::tasks::records::{RECORD_BYTES_MAX, too_large};
 /// Maximum number of cells in a row, as in spreadsheets.
 const COLUMNS_MAX: usize = 16_384;
 
-const QUOTE_RULE: &str = "put a cell with quotes in quotes, and double those inside it";
+pub(super) const QUOTE_RULE: &str = "put a cell with quotes in quotes, and double those inside it";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {

@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 use crate::tasks::records::Record;
 use crate::tasks::records::args::{FileFormat, RecordArgs};
 use crate::tasks::records::decode::{Text, Unmarked};
+use crate::tasks::records::header::TITLE_ROWS_MAX;
 use crate::tasks::records::json::JsonRecords;
 use crate::tasks::records::layout::Layout;
 use crate::tasks::records::table::Table;
@@ -21,7 +22,13 @@ pub(super) enum Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(source: impl Read + 'a, args: &RecordArgs, warn: fn(&str)) -> anyhow::Result<Reader<'a>> {
+    /// `named` has the columns that flags name.
+    pub(super) fn new(
+        source: impl Read + 'a,
+        args: &RecordArgs,
+        named: &[&str],
+        warn: fn(&str),
+    ) -> anyhow::Result<Reader<'a>> {
         let mut text = Text::new(source, args.encoding.map_or(Unmarked::Detect, Unmarked::Given), warn)?;
         let mut bytes = Vec::new();
         text.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut bytes)?;
@@ -32,8 +39,7 @@ impl<'a> Reader<'a> {
             ensure!(!args.describes_table(), "--delimiter, --header-line and --columns apply only to CSV and TSV");
             return Ok(Reader::Json(JsonRecords::new(text, format == FileFormat::Json, args.format.is_none())));
         }
-        let delimiter = args.delimiter.or((format == FileFormat::Tsv).then_some(b'\t'));
-        Ok(Reader::Table(Box::new(Table::new(text, Layout::detect(&head, delimiter, args)?, &args.columns)?)))
+        Ok(Reader::Table(Box::new(Table::new(text, Layout::detect(&head, args, named)?, &args.columns)?)))
     }
 
     /// Returns the next record. After an error, the rest of the input cannot be read.
@@ -51,6 +57,11 @@ fn detect(head: &str, args: &RecordArgs) -> anyhow::Result<FileFormat> {
     Ok(match (first.bytes().next(), extension.as_deref()) {
         (None, _) => FileFormat::Jsonl,
         _ if args.describes_table() => FileFormat::Csv,
+        _ if first.starts_with("```") => bail!("the input is a code block of Markdown; remove the lines with ```"),
+        (Some(b'['), Some("jsonl" | "ndjson")) => bail!(
+            "the file is named as JSON Lines, but begins with an array; give --format json for a task per element, \
+             or --format jsonl for a task per array"
+        ),
         (Some(b'['), _) => FileFormat::Json,
         (Some(b'{'), _) | (_, Some("json" | "jsonl" | "ndjson")) => FileFormat::Jsonl,
         (Some(b'<'), _) => bail!("the input is XML or HTML; save it as CSV, or give --format csv if it is a table"),
@@ -58,6 +69,15 @@ fn detect(head: &str, args: &RecordArgs) -> anyhow::Result<FileFormat> {
         _ if serde_json::from_str::<IgnoredAny>(first).is_ok() => {
             bail!("the first line can be a JSON value or the header of one column; give --format jsonl or --format csv")
         }
-        _ => FileFormat::Csv,
+        _ => match (1..).zip(head.lines().take(TITLE_ROWS_MAX + 1)).find(|(_, line)| begins_json(line)) {
+            Some((number, _)) => bail!(
+                "line {number} is JSON, but other text precedes it; remove that text, or give --format csv for a table"
+            ),
+            None => FileFormat::Csv,
+        },
     })
+}
+
+fn begins_json(line: &str) -> bool {
+    matches!(line.trim_end(), "{" | "[") || line.starts_with("{\"") || line.starts_with("[{")
 }

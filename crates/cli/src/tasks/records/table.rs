@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use crate::tasks::records::Record;
 use crate::tasks::records::layout::Layout;
 use crate::tasks::records::outliers::Outliers;
-use crate::tasks::records::quotes::CheckedRows;
+use crate::tasks::records::quotes::{CheckedRows, QUOTE_RULE};
 
 pub(super) struct Table<R> {
     rows: csv::Reader<CheckedRows<Chain<R, &'static [u8]>>>,
@@ -22,12 +22,14 @@ pub(super) struct Table<R> {
     /// Whether a space follows each delimiter of the header. That space is then no part of a cell.
     is_spaced: bool,
     outliers: Outliers,
+    /// The first and the last line of the first row whose lines would also be rows of their own.
+    first_joined: Option<(u64, u64)>,
 }
 
 impl<R: BufRead> Table<R> {
     /// `columns` replaces the header unless it is empty.
     pub(super) fn new(mut text: R, layout: Layout, columns: &[String]) -> anyhow::Result<Table<R>> {
-        let Layout { delimiter, first_line, has_header } = layout;
+        let Layout { delimiter, first_line, has_header, .. } = layout;
         for _ in 1..first_line {
             ensure!(text.skip_until(b'\n')? > 0, "the input has no line {first_line}; check --header-line");
         }
@@ -41,6 +43,7 @@ impl<R: BufRead> Table<R> {
             cells: StringRecord::new(),
             is_spaced: false,
             outliers: Outliers::default(),
+            first_joined: None,
         };
         if has_header {
             ensure!(table.next_row()? == Some(first_line), "line {first_line} has no header; check --header-line");
@@ -67,13 +70,36 @@ impl<R: BufRead> Table<R> {
 
     /// Names the rows that are probably no records. Call it after the last row.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        self.outliers.warnings(self.names.len())
+        let joined = self.first_joined.map(|(first, last)| {
+            format!(
+                "warning: quotes join lines {first} to {last} into one task; if they are several rows, {QUOTE_RULE}"
+            )
+        });
+        self.outliers.warnings(self.names.len()).chain(joined)
     }
 
     pub(super) fn next_record(&mut self) -> anyhow::Result<Option<Record>> {
         let Some(line) = self.next_row()? else { return Ok(None) };
         self.outliers.add(line, &self.cells);
-        Ok(Some(Record { line, json: self.object() }))
+        let json = self.check_joined_lines(line).and_then(|()| self.object());
+        Ok(Some(Record { line, json }))
+    }
+
+    /// Notices two stray quotes in one column, which join the rows between them into a valid one.
+    fn check_joined_lines(&mut self, line: u64) -> Result<(), String> {
+        let (delimiter, per_row) = (char::from(self.layout.delimiter), self.names.len().saturating_sub(1).max(1));
+        let has_rows = |cell: &&str| cell.contains('\n') && cell.matches(delimiter).count() >= per_row;
+        let Some(cell) = self.cells.iter().find(has_rows) else { return Ok(()) };
+        let last = line + self.cells.as_slice().matches('\n').count() as u64;
+        if self.layout.may_have_stray_quotes {
+            return Err(format!(
+                "quotes join the lines up to {last} into one row; {QUOTE_RULE}, or give --format csv if it is one row"
+            ));
+        }
+        if cell.matches(delimiter).count() == per_row * cell.matches('\n').count() {
+            self.first_joined.get_or_insert((line, last));
+        }
+        Ok(())
     }
 
     /// Reads the next row with content into `cells`, and returns its line.

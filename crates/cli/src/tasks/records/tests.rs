@@ -10,7 +10,7 @@ use crate::tasks::records::reader::Reader;
 
 /// Returns the line and the JSON of each record, or the first error.
 fn read(input: impl std::io::Read, args: &RecordArgs) -> Result<Vec<(u64, String)>, String> {
-    let mut reader = Reader::new(input, args, |_| {}).map_err(|why| format!("{why:#}"))?;
+    let mut reader = Reader::new(input, args, &["wanted"], |_| {}).map_err(|why| format!("{why:#}"))?;
     let mut records = Vec::new();
     while let Some(record) = reader.next_record().map_err(|why| format!("{why:#}"))? {
         records.push((record.line, record.json.map_err(|why| format!("line {}: {why}", record.line))?.get().into()));
@@ -75,6 +75,33 @@ fn a_space_after_each_delimiter_is_no_part_of_the_cells() {
 }
 
 #[test]
+fn a_header_that_shows_itself_needs_no_flag() {
+    for input in [
+        "user,video\nada,a.mp4\nbob,b.mp4\n",
+        "First name,City\nAda,Paris\nBob,Rome\n",
+        "wanted,city\nAda,Paris\nBob,Rome\n",
+        "name,city\n\nAda,Paris\n\nBob,Rome\n",
+        "name,due\n\nAda,1\nBob,2\n",
+        "q1,q2\n5,n/a\n7,8\n",
+        "user\nfdcbafed-ceba-4bca-afde-bcdefa1bcdef\n550e8400-e29b-41d4-a716-446655440000\n",
+        "user,name\n-,-\nBob,n/a\n",
+    ] {
+        assert_eq!(payloads(input, &RecordArgs::default()).len(), 2, "{input}");
+    }
+}
+
+#[test]
+fn only_a_final_end_mark_is_dropped() {
+    for end in ["\u{1a}", "\r\n\u{1a}", "\r\n\u{1a}\u{1a}\r\n"] {
+        for (text, record) in [("id\n1\u{1a}2", r#"{"id":"1\u001a2"}"#), ("[7]", "7"), ("{}", "{}")] {
+            for bytes in encodings(&format!("{text}{end}")) {
+                assert_eq!(payloads(bytes, &RecordArgs::default()), [record], "{text:?} {end:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn json_values_keep_their_bytes_in_every_form() {
     let records = [r#"{"n": 12345678901234567890123, "s": "é\"]}"}"#, "{\n  \"tags\": [\n    1.50\n  ]\n}", "{}"];
     for text in [records.join("\n\n"), records.concat(), format!("[\n{}\n]\n", records.join(",\n"))] {
@@ -97,7 +124,30 @@ fn a_refusal_names_its_cause() {
         (b"[{},\n{}", "line 2: the array is not closed"),
         (b"{}\n{\"a\":1\n{}\n", "line 2: invalid JSON"),
         (b"{}\n{\"a\":\"x}\n{}\n", "line 2: invalid JSON: the value is incomplete"),
+        (b"{}\n// note\n", "line 2: invalid JSON: expected value, found \"// note\""),
+        (b"[{\n\"a\": NaN\n}]", "found \"NaN\" in line 2"),
         (b"{\"data\":[{},{}]}", "a list in \"data\""),
+        (b"{\"data\":{\"items\":[{},{}]},\"next\":null}", "a list in \"data.items\""),
+        (b"{\"columns\":[\"a\"],\"rows\":[[1],[2]]}", "a list in \"rows\""),
+        (b"{\"ids\":[1,2]}", "a list in \"ids\""),
+        (b"{\"7\":{},\"8\":{}}", "an object in each member"),
+        (b"{}\n[{},{}]\n", "line 2: the record is a list of objects"),
+        (b"[[{},{}]]", "line 1: the record is a list of objects"),
+        (b"// users\n{\"a\":1}\n{\"a\":2}\n", "line 2 is JSON"),
+        (b"```csv\nid\n1\n```\n", "Markdown"),
+        (b"| id | name |\n|---|:--|\n| 1 | Ada |\n", "line 2 is a rule"),
+        (b"|id|name|\n|-|-|\n|1|Ada|\n", "line 2 is a rule"),
+        (b" id | name\n----+-----\n  1 | Ada\n", "line 2 is a rule"),
+        (b"Ada,Paris\nBob,Rome\n", "--header-line 1 if it is the header, or --columns"),
+        (b"ada\nbob\n", "--header-line 1 if it is the header, or --columns"),
+        (b"Ada,n/a\nBob,3\nCy,4\n", "--header-line 1 if it is the header, or --columns"),
+        (b"fdcbafed-ceba-4bca-afde-bcdefa1bcdef,Ada\n550e8400-e29b-41d4-a716-446655440000,Bob\n", "looks like data"),
+        (b"Report,Sales\nuser,due\nAda,1\nBob,2\n", "--header-line 1 or --header-line 2"),
+        (b"Author,Ada\nYear,2030\n\nuser,due\nAda,1\nBob,2\n", "--header-line 1 or --header-line 4"),
+        (b"Report name,Sales\n\nuser,city\nAda,Paris\nBob,Rome\n", "--header-line 1 or --header-line 3"),
+        (b"Customers\n\nemail\nada@example.com\nbob@example.com\n", "--header-line 1 or --header-line 3"),
+        (b"a\nb\nc\nd\ne\nf\ng\nuser;due\nAda;1\nBob;2\n", "--header-line"),
+        (b"a\tb\n1\t\"x\n2\ty\n3\t5\"\n", "line 2: quotes join the lines up to 4"),
         (b"ada@example.com\nbob@example.com\n", "--columns"),
         (b"7,Ada\n8,Bob\n", "--columns"),
         (b"name\nDoe, Jane\nRoe, Jim\n", "--header-line"),
@@ -123,9 +173,16 @@ fn a_flag_decides_what_is_ambiguous() {
     assert_eq!(payloads("[1]\n2\n", &RecordArgs { format: Some(FileFormat::Jsonl), ..none() }), ["[1]", "2"]);
     assert_eq!(payloads("7\n", &RecordArgs { columns: vec!["id".into()], ..none() }), [r#"{"id":"7"}"#]);
     assert_eq!(payloads("x\n2030\n1\n", &RecordArgs { header_line: Some(2), ..none() }), [r#"{"2030":"1"}"#]);
-    assert_eq!(payloads("a\nb, c\n", &RecordArgs { delimiter: Some(b';'), ..none() }), [r#"{"a":"b, c"}"#]);
+    assert_eq!(payloads("name\nb, c\n", &RecordArgs { delimiter: Some(b';'), ..none() }), [r#"{"name":"b, c"}"#]);
     let cyrillic = RecordArgs { encoding: Some(WINDOWS_1251), ..none() };
-    assert_eq!(payloads(b"a\n\xc8\xe2\xe0\xed\n", &cyrillic), [r#"{"a":"Иван"}"#]);
+    assert_eq!(payloads(b"name\n\xc8\xe2\xe0\xed\n", &cyrillic), [r#"{"name":"Иван"}"#]);
+    assert_eq!(payloads("a\nb\n", &RecordArgs { header_line: Some(1), ..none() }), [r#"{"a":"b"}"#]);
+    let quoted = RecordArgs { format: Some(FileFormat::Csv), ..none() };
+    assert_eq!(payloads("a\tb\n1\t\"x\n2\ty\"\n", &quoted), [r#"{"a":"1","b":"x\n2\ty"}"#]);
+    let named = |format| RecordArgs { file: Some("a.jsonl".into()), format, ..none() };
+    assert!(read(&b"[1,2]\n"[..], &named(None)).unwrap_err().contains("--format json for a task per element"));
+    assert_eq!(payloads("[1,2]\n", &named(Some(FileFormat::Json))), ["1", "2"]);
+    assert_eq!(payloads("[{}]\n", &named(Some(FileFormat::Jsonl))), ["[{}]"]);
 }
 
 #[test]

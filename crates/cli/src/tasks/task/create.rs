@@ -80,7 +80,8 @@ pub(crate) struct CreateArgs {
 pub(super) async fn create(client: Client, args: &CreateArgs, completed: &Cell<bool>) -> Result<(), CommandError> {
     warn_if_similar(&client, &args.command).await;
     if args.lines {
-        return lines::create(client, args.call.format(), |payload| args.task(payload)).await;
+        let is_ordered = args.options.ordering_key.as_ref().is_some_and(|key| !key.is_empty());
+        return lines::create(client, args.call.format(), is_ordered, |payload| args.task(payload)).await;
     }
     let payload = read_json("payload", args.payload.as_deref().unwrap_or("-"))?;
     let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
@@ -115,6 +116,11 @@ fn replay_note(key: &str, received: &ReceivedTask) -> String {
     format!("note: the idempotency key {key:?} belongs to an earlier task: {id} is {state}{again}")
 }
 
+/// Returns the time after `duration`, in milliseconds since the Unix epoch.
+pub(super) fn from_now(duration: Duration) -> Option<u64> {
+    SystemTime::UNIX_EPOCH.elapsed().ok()?.checked_add(duration)?.as_millis().try_into().ok()
+}
+
 impl CreateArgs {
     /// Refuses the combinations with `--file` that depend on the value of a flag.
     pub(super) fn check_file_flags(&self) -> anyhow::Result<()> {
@@ -134,14 +140,21 @@ impl CreateArgs {
     pub(super) fn expiry(&self) -> Option<u64> {
         match &self.expires_at {
             Some(time) => api::time::parse(time),
-            None => SystemTime::UNIX_EPOCH
-                .elapsed()
-                .ok()?
-                .checked_add(self.options.expires_in?)?
-                .as_millis()
-                .try_into()
-                .ok(),
+            None => from_now(self.options.expires_in?),
         }
+    }
+
+    /// Like [`CreateArgs::expiry`], for the time at which the task becomes ready.
+    pub(super) fn start(&self) -> Option<u64> {
+        match &self.run_at {
+            Some(time) => api::time::parse(time),
+            None => from_now(self.delay?),
+        }
+    }
+
+    /// Whether a column supplies idempotency keys that are bound for a fixed time.
+    pub(super) fn has_keys_with_window(&self) -> bool {
+        self.idempotency_key_column.is_some() && self.idempotency_mode.as_deref().is_none_or(|mode| mode == "window")
     }
 
     pub(super) fn task(&self, payload: &RawValue) -> Result<NewTask, client::Error> {

@@ -1,25 +1,29 @@
 //! `codeq task create --file`: checks a file of records, and then creates a task for each.
 //!
-//! The tasks are sent in parts, and a part has all its results before the next one starts. So after an outage, no task
-//! exists whose predecessor in an ordering key is missing, and a repetition of the command keeps the order.
+//! The tasks are sent in parts, and a part has all its results before the next one starts. After a record has failed,
+//! no later one of its ordering key is sent. So a repetition of the command keeps the order.
+
+use std::time::Duration;
 
 use anyhow::anyhow;
-use client::{AnyRequest, Client, Code, Error, NewTask, path_segment};
+use base::Millis;
+use client::{Client, Code, Error, NewTask};
+use config::kinds::show_duration;
 use serde_json::json;
 
 use crate::interrupt::Notice;
 use crate::output;
-use crate::output::fields::find;
 use crate::output::progress::{Progress, bar};
 use crate::output::record::Format;
 use crate::remote::tokens::Side;
 use crate::remote::wording;
 use crate::tasks::call::CommandError;
-use crate::tasks::records::check::{check, check_payload, show_first};
+use crate::tasks::records::check::{check, show_first};
 use crate::tasks::records::fields::Columns;
+use crate::tasks::records::limits::Limits;
 use crate::tasks::records::spool::{Entry, Spool};
-use crate::tasks::spelling::{CHECK_TIMEOUT, warn_if_similar};
-use crate::tasks::task::create::CreateArgs;
+use crate::tasks::spelling::warn_if_similar;
+use crate::tasks::task::create::{CreateArgs, from_now};
 use crate::tasks::task::lines::create_first;
 
 /// Number of tasks in a part, and the size of their payloads from which it takes no additional one.
@@ -38,13 +42,14 @@ struct Counts {
 
 pub(super) async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     args.check_file_flags()?;
+    let limits = Limits::new(&args.records);
     if args.records.dry_run {
         let task = |entry: &Entry| Ok(serde_json::to_string(&task_of(args, entry)?)?);
-        return Ok(show_first(check_file(args, None)?, task)?);
+        return Ok(show_first(check_file(args, &limits)?, task)?);
     }
     let client = args.call.endpoint.client(Side::Producer)?;
     warn_if_similar(&client, &args.command).await;
-    let spool = check_file(args, payload_limit(&client, &args.command).await)?;
+    let spool = check_file(args, &limits.with_policy(&client, &args.command).await)?;
     if let Format::Fields(fields) = args.call.format() {
         fields.warn_about_absent(&[r#"{"line":0,"id":"","existed":false}"#]);
     }
@@ -74,32 +79,33 @@ pub(super) async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     }
 }
 
-fn check_file(args: &CreateArgs, queue_bytes_max: Option<usize>) -> anyhow::Result<Spool> {
-    let expiry = args.expiry();
-    check(&args.records, Columns::new(&args.records, args.idempotency_key_column.as_deref()), |entry| {
-        let bytes = entry.json.get().len();
-        if let Some(bytes_max) = queue_bytes_max.filter(|bytes_max| bytes > *bytes_max) {
-            return Err(format!("the payload has {bytes} bytes, and the policy of the queue allows {bytes_max}"));
-        }
-        if expiry.is_some_and(|expiry| entry.fields.run_at.as_deref().and_then(api::time::parse) >= Some(expiry)) {
+fn check_file(args: &CreateArgs, limits: &Limits) -> anyhow::Result<Spool> {
+    let (expiry, start, mut latest) = (args.expiry(), args.start(), None);
+    let spool = check(&args.records, Columns::new(&args.records, args.idempotency_key_column.as_deref()), |entry| {
+        let run_at = entry.fields.run_at.as_deref().and_then(api::time::parse);
+        if expiry.is_some_and(|expiry| run_at >= Some(expiry)) {
             return Err("the task would expire before it becomes ready; check --expires-at or --expires-in".into());
         }
-        check_payload(&entry.json, &args.records)
-    })
-}
-
-/// Returns `maxPayloadBytes` of the queue, if it has a policy and the token may read it.
-async fn payload_limit(client: &Client, queue: &str) -> Option<usize> {
-    let path = format!("/v1/codeq/admin/topics/{}", path_segment(queue));
-    let answer = tokio::time::timeout(CHECK_TIMEOUT, client.send(AnyRequest::get(&path))).await.ok()?.ok()?;
-    find(str::from_utf8(&answer.body).ok()?, "policy.limits.maxPayloadBytes")?.parse().ok().filter(|bytes| *bytes > 0)
+        latest = latest.max(run_at.or(start).map(|time| (time, entry.line)));
+        limits.check_payload(&entry.json)
+    })?;
+    let window = Duration::from_millis(limits.idempotency_window_ms);
+    if let Some((_, line)) = latest.filter(|(time, _)| args.has_keys_with_window() && Some(*time) > from_now(window)) {
+        output::note(&format!(
+            "warning: line {line}: the task becomes ready after its idempotency key has expired, which takes {} \
+             unless the server has another queue.idempotencyWindow. Sending the file again after that creates the \
+             task twice; to bind each key until its task has ended, give --idempotency-mode until-ended",
+            show_duration(Millis(limits.idempotency_window_ms))
+        ));
+    }
+    Ok(spool)
 }
 
 fn task_of(args: &CreateArgs, entry: &Entry) -> Result<NewTask, Error> {
     Ok(entry.fields.add_to(args.task(&entry.json)?))
 }
 
-/// Sends the tasks. Stops after a part that met an outage, or of which the server has refused every task.
+/// Sends the tasks. Stops after a part in which a task got no answer or was held up, or all tasks were refused.
 async fn send(client: &Client, args: &CreateArgs, mut spool: Spool, counts: &mut Counts) -> Result<(), CommandError> {
     let Some(first) = spool.next().transpose()? else { return Ok(()) };
     let key = first.fields.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
@@ -107,7 +113,9 @@ async fn send(client: &Client, args: &CreateArgs, mut spool: Spool, counts: &mut
     if let Some(error) = counts.add(first.line, result, args.call.format()) {
         return Err(stopped(first.line, error));
     }
-    let (producer, mut progress) = (client.producer(), Progress::new());
+    // A task with other content exists, so it leaves no gap.
+    let producer = client.producer_that_stops_keys(|error| !error.is(Code::IdempotencyConflict));
+    let mut progress = Progress::new();
     while counts.all() < spool.total {
         progress.show(&format!(
             "creating tasks: {} {} of {}",

@@ -4,6 +4,9 @@
 //! task IDs are printed in the order of the lines. A rejected line is reported with its number and does not affect the
 //! others. The command continues if the reader of the IDs closes the pipe.
 //!
+//! With an ordering key, the command ends at a line whose outcome is unknown: the server could still create its task
+//! after those of later lines.
+//!
 //! An input that begins with a JSON value of several lines creates nothing, because its lines are only fragments.
 
 use std::collections::VecDeque;
@@ -43,17 +46,25 @@ struct Line {
     payload: Result<Box<RawValue>, String>,
 }
 
+/// Counts and reports the lines that fail.
+struct Failures {
+    count: u64,
+    /// Whether the tasks have an ordering key.
+    is_ordered: bool,
+}
+
 /// Creates a task for each line. `task` builds the task from its payload.
 pub(crate) async fn create(
     client: Client,
     format: Format<'_>,
+    is_ordered: bool,
     task: impl Fn(&RawValue) -> Result<NewTask, Error>,
 ) -> Result<(), CommandError> {
     if let Format::Fields(fields) = format {
         fields.warn_about_absent(&[r#"{"id":""}"#]);
     }
     let _notice = Notice::new("the printed tasks exist; those of later lines may exist too".into());
-    let producer = client.producer();
+    let producer = client.producer_that_stops_keys(|error| !error.is_definite());
     let (sender, mut lines) = mpsc::channel(READ_AHEAD_MAX);
     // Reading from a pipe can block indefinitely, so it has its own thread, which ends with the process.
     let reader = std::thread::Builder::new()
@@ -62,13 +73,9 @@ pub(crate) async fn create(
         .map_err(|why| anyhow!("cannot read standard input: {why}"))?;
     let mut waiting: VecDeque<(u64, Ticket)> = VecDeque::new();
     let mut all = 0;
-    let mut failed = 0;
+    let mut failures = Failures { count: 0, is_ordered };
     let mut is_open = true;
     let mut is_first = true;
-    let mut refuse = |number: u64, why: &str| {
-        failed += 1;
-        output::note(&format!("error: line {number}: {why}"));
-    };
     while is_open || !waiting.is_empty() {
         tokio::select! {
             line = lines.recv(), if is_open && waiting.len() < IN_FLIGHT_MAX => match line {
@@ -79,11 +86,11 @@ pub(crate) async fn create(
                         Ok(task) if std::mem::take(&mut is_first) => {
                             match create_first(&client, task, &client::idempotency_key()).await {
                                 Ok((id, _)) => print_id(&id, format),
-                                Err(why) => refuse(number, &wording::of_error(&why)),
+                                Err(why) => failures.add_request(number, &why)?,
                             }
                         }
                         Ok(task) => waiting.push_back((number, producer.send(task).await)),
-                        Err(why) => refuse(number, &why),
+                        Err(why) => failures.add(number, &why),
                     }
                 }
             },
@@ -91,13 +98,39 @@ pub(crate) async fn create(
                 waiting.pop_front();
                 match created {
                     Ok(Created { task, .. }) => print_id(&task.id, format),
-                    Err(why) => refuse(number, &wording::of_error(&why)),
+                    Err(why) => failures.add_request(number, &why)?,
                 }
             }
         }
     }
     reader.join().expect("the reader does not panic")?;
-    if failed > 0 { Err(anyhow!("{failed} of {all} lines failed").into()) } else { Ok(()) }
+    match failures.count {
+        0 => Ok(()),
+        failed => Err(anyhow!("{failed} of {all} lines failed").into()),
+    }
+}
+
+impl Failures {
+    fn add(&mut self, number: u64, why: &str) {
+        self.count += 1;
+        output::note(&format!("error: line {number}: {why}"));
+        if self.is_ordered && self.count == 1 {
+            output::note(&format!(
+                "warning: the ordering key continues without line {number}; to leave no gap, replace --lines with \
+                 --file -"
+            ));
+        }
+    }
+
+    /// Returns an error if no later line may be sent.
+    fn add_request(&mut self, number: u64, error: &Error) -> anyhow::Result<()> {
+        let why = wording::of_error(error);
+        if self.is_ordered && !error.is_definite() {
+            bail!("line {number}: {why}\nnote: no later line was sent, because its task could overtake this one");
+        }
+        self.add(number, &why);
+        Ok(())
+    }
 }
 
 /// Creates a task with a request of its own, and prints the warnings. They hold for all lines, which share their
