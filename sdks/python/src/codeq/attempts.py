@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from .batching import send_items
-from .calls import Answer, Calls, Flow, Request, post
+from .calls import MINIMAL, Answer, Calls, Flow, Request, post
 from .convert import dump
 from .errors import NO_CAPACITY, Error, OutcomeUnknown, Problem, Refused
 from .logs import Piece
@@ -207,7 +207,8 @@ def report(calls: Calls, reports: Sequence[Report]) -> Flow[list[Settled | Error
     """Reports the outcomes of attempts and returns what became of each task. The caller repeats a refusal with `NO_CAPACITY`."""
 
     def send(items: bytes, seconds: float) -> Flow[Answer]:
-        request = post("tasks/batch/results", b'{"results":[%b]}' % items, is_urgent=True, final_codes=NO_CAPACITY)
+        body = b'{"results":[%b]}' % items
+        request = post("tasks/batch/results", body, headers=MINIMAL, is_urgent=True, final_codes=NO_CAPACITY)
         return calls.call(request, seconds, math.inf)
 
     def read(item: dict[str, Any]) -> Settled:

@@ -41,6 +41,8 @@ PROBE_WAIT = 0.25
 """Time in seconds that each server has to answer in the first round of probes. Each further round doubles it."""
 TRUST = 5.0
 """Time in seconds after its last answer for which a server gets requests without a probe."""
+MINIMAL = {"Prefer": "return=minimal"}
+"""The header that asks for an answer without the payloads and results of its request. Older servers ignore it."""
 
 
 class Stream(Protocol):
@@ -110,16 +112,16 @@ class Answer:
     location: str | None = None
     stream: Stream | None = None
     parsed: Any = None
-    """Takes the place of the body if the answer is part of a larger one, which is already parsed."""
+    """The parsed body. A part of the answer to a shared request has only this form."""
 
     def json(self) -> Any:
-        """Parses the body."""
-        if self.parsed is not None:
-            return self.parsed
-        try:
-            return json.loads(self.body.decode())
-        except ValueError as error:
-            raise OutcomeUnknown(f"status {self.status}, invalid response body: {error}") from error
+        """Parses the body, once."""
+        if self.parsed is None:
+            try:
+                self.parsed = json.loads(self.body.decode())
+            except ValueError as error:
+                raise OutcomeUnknown(f"status {self.status}, invalid response body: {error}") from error
+        return self.parsed
 
 
 @dataclass(frozen=True)

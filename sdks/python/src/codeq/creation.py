@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import functools
+import json
 import logging
 import secrets
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from .batching import BATCH_MAX, fitting, send_items
-from .calls import Answer, Calls, Flow, post
+from .calls import MINIMAL, Answer, Calls, Flow, post
 from .convert import dump
 from .errors import Error, OutcomeUnknown, Refused, Unavailable
 from .hooks import Creation, Middleware
@@ -56,14 +57,14 @@ def create(calls: Calls, creation: Creation, renewals: int = RENEWALS_MAX) -> Fl
     text = _text(task)
     try:
         with calls.nodes.sessions.keys() as keys:
-            request = post("tasks", _with_key(task, text, keys, 0), headers=creation.headers, is_shareable=True)
+            request = post("tasks", _with_key(task, text, keys, 0), headers=MINIMAL | creation.headers, is_shareable=True)
             try:
                 answer = yield from calls.call(request)
             except Error as error:
                 if _settles(task, error):
                     keys.settle(0)
                 raise
-            created = Task.parse(answer.json())
+            created = _created(answer.json(), text)
             keys.settle(0)
     except Refused as refusal:
         if _shows_copy(task, refusal):
@@ -82,7 +83,7 @@ def create_many(calls: Calls, creation: Creation) -> Flow[list[Task | Error]]:
     """Creates tasks in few requests and returns a task or an error for each. Raises if no server answers the first one."""
 
     def send(items: bytes, seconds: float) -> Flow[Answer]:
-        request = post("tasks/batch", b'{"tasks":[%b]}' % items, headers=creation.headers)
+        request = post("tasks/batch", b'{"tasks":[%b]}' % items, headers=MINIMAL | creation.headers)
         answer = yield from calls.call(request, seconds, seconds if calls.retry_for else None)
         if b'"warnings"' in answer.body:
             for warning in answer.json().get("warnings", ()):
@@ -94,9 +95,9 @@ def create_many(calls: Calls, creation: Creation) -> Flow[list[Task | Error]]:
         for _ in range(1 + RENEWALS_MAX):
             with calls.nodes.sessions.keys() as keys:
                 items = [_with_key(tasks[place], texts[place], keys, place) for place in places]
-                found = yield from send_items(items, send, lambda item: Task.parse(item["task"]), calls.retry_for)
-                answers.update(zip(places, found, strict=True))
-                for place in places:
+                found = yield from send_items(items, send, lambda item: item["task"], calls.retry_for)
+                for place, each in zip(places, found, strict=True):
+                    answers[place] = each if isinstance(each, Error) else _created(each, texts[place])
                     if _settles(tasks[place], answers[place]):
                         keys.settle(place)
             places = [place for place in keys.unsettled if _had_no_effect(answers[place])]
@@ -132,6 +133,13 @@ def _text(task: NewTask) -> bytes:
             if (mode := members["idempotencyMode"]) != "window":
                 _warn_of_missing_key(task.queue, str(mode))
     return dump(members)
+
+
+def _created(members: dict[str, Any], sent: bytes) -> Task:
+    """Reads the task of an answer. If it has no payload, it has that of the request, in the form in which a worker gets it."""
+    if "payload" not in members:
+        members["payload"] = json.loads(sent.decode())["payload"]
+    return Task.parse(members)
 
 
 def _with_key(task: NewTask, text: bytes, keys: Keys, place: int) -> bytes:

@@ -100,6 +100,12 @@ final class Call {
         return this;
     }
 
+    /** Asks for an answer without the payloads and results of the request. Older servers ignore that. */
+    Call minimal() {
+        headers.put("Prefer", "return=minimal");
+        return this;
+    }
+
     /** Keeps the client from repeating the call after a lost answer. */
     Call once() {
         isRepeatable = false;

@@ -31,7 +31,16 @@ final class Creations {
         CodeqException error;
 
         int bytes() {
-            return ((Json.Raw) wire.get("payload")).text().length() + 300;
+            return payload().text().length() + 300;
+        }
+
+        /** Returns the payload as the server stores it. */
+        Json.Raw payload() {
+            return new Json.Raw(String.valueOf(((Json.Raw) wire.get("payload")).text()).strip());
+        }
+
+        Task.Creation creation(boolean isReplayed, List<ServerWarning> warnings) {
+            return new Task.Creation(payload(), isReplayed, warnings);
         }
 
         boolean isDebounced() {
@@ -69,11 +78,11 @@ final class Creations {
 
     private void sendSingle(Item item) {
         try {
-            var call = Call.post(Call.TASKS, item.wire);
+            var call = Call.post(Call.TASKS, item.wire).minimal();
             call.isShareable = true;
             var answer = client.send(codeq.traced(call), Wire.TaskData.class, deadline);
             item.error = null;
-            item.task = new Task(codeq, answer.value(), answer.isReplayed(), answer.value().warnings());
+            item.task = new Task(codeq, answer.value(), item.creation(answer.isReplayed(), answer.value().warnings()));
         } catch (CodeqException failure) {
             item.fail(failure);
         }
@@ -209,7 +218,7 @@ final class Creations {
     private void sendOnce(List<Item> items, long end) {
         CodeqException failure;
         try {
-            var call = Call.post(Call.TASKS + "/batch", Map.of("tasks", items.stream().map(item -> item.wire).toList()));
+            var call = Call.post(Call.TASKS + "/batch", Map.of("tasks", items.stream().map(item -> item.wire).toList())).minimal();
             call.retryFor = Math.max(end - System.nanoTime(), 0);
             var answer = client.send(codeq.traced(call), Wire.Items.class, deadline);
             var results = answer.value().results();
@@ -246,7 +255,7 @@ final class Creations {
             item.fail(result.failure());
         } else {
             item.error = null;
-            item.task = new Task(codeq, result.task(), result.replayed() && !item.isMaybeDone, warnings);
+            item.task = new Task(codeq, result.task(), item.creation(result.replayed() && !item.isMaybeDone, warnings));
         }
     }
 }

@@ -227,7 +227,7 @@ final class Reports {
             var outcomes = batch.stream().map(report -> report.outcome.wire()).toList();
             var call = Call.post(Call.TASKS + "/batch/results", Map.of("results", outcomes)).ofWorker(end - System.nanoTime());
             call.endsWithoutCapacity = true;
-            var answer = client.send(call, Wire.Items.class);
+            var answer = client.send(call.minimal(), Wire.Items.class);
             var results = answer.value().results();
             if (results.size() == batch.size()) {
                 batch.forEach(report -> report.isMaybeDone |= answer.isMaybeDone());

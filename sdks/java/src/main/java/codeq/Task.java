@@ -11,6 +11,7 @@ import java.util.Map;
 public final class Task {
     final Codeq codeq;
     private final boolean isReplayed;
+    private final Json.Raw payload;
     private final Json.Raw result;
     private final List<Artifact> artifacts;
     private final List<ServerWarning> warnings;
@@ -134,24 +135,31 @@ public final class Task {
         }
     }
 
+    /**
+     * What the call that has created a task knows about it.
+     *
+     * @param payload the payload of the request, which the task has if the answer shows none
+     */
+    record Creation(Json.Raw payload, boolean isReplayed, List<ServerWarning> warnings) {}
+
     Task(Codeq codeq, Wire.TaskData data) {
-        this(codeq, data, false, data.warnings());
+        this(codeq, data, new Creation(null, false, data.warnings()));
     }
 
-    Task(Codeq codeq, Wire.TaskData data, boolean isReplayed, List<ServerWarning> warnings) {
-        this(codeq, data, isReplayed, warnings, data.result(), null);
+    Task(Codeq codeq, Wire.TaskData data, Creation creation) {
+        this(codeq, data, creation, data.result(), null);
     }
 
     Task(Codeq codeq, Wire.Ended ended) {
-        this(codeq, ended.task(), false, null, ended.result().result(), ended.result().artifacts());
+        this(codeq, ended.task(), new Creation(null, false, null), ended.result().result(), ended.result().artifacts());
     }
 
-    private Task(
-            Codeq codeq, Wire.TaskData data, boolean isReplayed, List<ServerWarning> warnings, Json.Raw result, List<Artifact> artifacts) {
+    private Task(Codeq codeq, Wire.TaskData data, Creation creation, Json.Raw result, List<Artifact> artifacts) {
         this.codeq = codeq;
         this.data = data;
-        this.isReplayed = isReplayed;
-        this.warnings = Wire.list(warnings);
+        this.payload = data.payload() != null ? data.payload() : creation.payload();
+        this.isReplayed = creation.isReplayed();
+        this.warnings = Wire.list(creation.warnings());
         this.result = result;
         this.artifacts = Wire.list(artifacts);
     }
@@ -173,12 +181,12 @@ public final class Task {
 
     /** Parses the payload. */
     public <T> T payload(Class<T> type) {
-        return values().payload(data.payload(), type);
+        return values().payload(payload, type);
     }
 
     /** Parses the payload into a generic type. */
     public <T> T payload(JsonType<T> type) {
-        return values().payload(data.payload(), type.type);
+        return values().payload(payload, type.type);
     }
 
     /** Returns the priority, 0 to 9. */
