@@ -47,7 +47,8 @@ type sessionKeys struct {
 
 var sessionKey = regexp.MustCompile(`"codeq-session:([0-9a-f]{32}):(\d+):(\d+)"`)
 
-func (k *sessionKeys) note(body string) {
+// note returns the number of keys so far.
+func (k *sessionKeys) note(body string) int {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	for _, parts := range sessionKey.FindAllStringSubmatch(body, -1) {
@@ -55,6 +56,7 @@ func (k *sessionKeys) note(body string) {
 		k.texts, k.sessions = append(k.texts, strings.Trim(parts[0], `"`)), append(k.sessions, parts[1])
 		k.numbers = append(k.numbers, fmt.Sprint(sequence>>32, ":", floor/(1<<32)))
 	}
+	return len(k.texts)
 }
 
 func mustCreate(t *testing.T, client *codeq.Client, queue string, payload any, options ...codeq.TaskOption) *codeq.Task {
@@ -107,7 +109,7 @@ func TestFloorWaitsForTheOldestCreation(t *testing.T) {
 func TestUnknownOutcomeStartsANewSession(t *testing.T) {
 	var keys sessionKeys
 	_, client := intercepted(t, func(writer http.ResponseWriter, _ *http.Request, body string, pass func()) {
-		switch keys.note(body); len(keys.numbers) {
+		switch keys.note(body) {
 		case 1:
 			panic(http.ErrAbortHandler)
 		case 2:
@@ -135,7 +137,7 @@ func TestCopyOfTheProcess(t *testing.T) {
 	}{{1, false}, {3, false}, {1, true}, {3, true}} {
 		var keys sessionKeys
 		server, client := intercepted(t, func(_ http.ResponseWriter, _ *http.Request, body string, pass func()) {
-			if keys.note(body); each.isLost && len(keys.texts) == 1+each.count {
+			if keys.note(body) == 1+each.count && each.isLost {
 				panic(http.ErrAbortHandler)
 			}
 			pass()
@@ -197,7 +199,7 @@ func TestCreateManyMakesKeysRequestByRequest(t *testing.T) {
 func TestCreateManyEndsAtAnOutage(t *testing.T) {
 	var keys sessionKeys
 	_, client := intercepted(t, func(_ http.ResponseWriter, _ *http.Request, body string, pass func()) {
-		if keys.note(body); len(keys.numbers) > 100 {
+		if keys.note(body) > 100 {
 			panic(http.ErrAbortHandler)
 		}
 		pass()
