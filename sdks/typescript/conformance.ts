@@ -38,7 +38,7 @@ interface Payload {
 
 interface Command {
   id: number;
-  command: "create" | "createMany" | "createTyped" | "await" | "cancel" | "schedule" | "work" | "stop";
+  command: "create" | "createMany" | "createTyped" | "abort" | "await" | "cancel" | "schedule" | "work" | "stop";
   queue: string;
   payload: unknown;
   priority?: number;
@@ -214,6 +214,9 @@ async function run(command: Command): Promise<object> {
         if (outage) throw outage;
         return { tasks: error.tasks.map((task) => task?.id ?? null) };
       }
+    case "abort":
+      // `create` takes no signal.
+      return { ok: false };
     case "await":
       return result(command);
     case "cancel":

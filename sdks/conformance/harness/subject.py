@@ -77,6 +77,11 @@ class Subject:
             raise Failure(f"the subject does not read commands: {error}") from error
         return number
 
+    def has_replied(self, number: int) -> bool:
+        """Whether `reply` would return at once."""
+        with self._changed:
+            return number in self._replies or not self._is_open
+
     def reply(self, number: int) -> Json:
         """Waits for the reply to a command."""
         with self._changed:

@@ -15,6 +15,7 @@ from . import (
     outcomes,
     processes,
     producers,
+    sharing,
     stops,
     workflows,
 )
@@ -33,6 +34,7 @@ __all__ = [
     "outcomes",
     "processes",
     "producers",
+    "sharing",
     "stops",
     "workflows",
 ]

@@ -29,6 +29,7 @@ type command struct {
 	Key         string            `json:"key"`
 	TimeoutMs   int               `json:"timeoutMs"`
 	Task        string            `json:"task"`
+	Call        int               `json:"call"`
 	Slots       int               `json:"slots"`
 	LeaseMs     int               `json:"leaseMs"`
 	GraceMs     *int              `json:"graceMs"`
@@ -113,8 +114,10 @@ var (
 	worker *codeq.Worker
 	// isStopped says that the runner has stopped the worker.
 	isStopped *atomic.Bool
-	output    sync.Mutex
-	reasons   = map[error]string{
+	// aborts contains the function that cancels each running command, by its id.
+	aborts  sync.Map
+	output  sync.Mutex
+	reasons = map[error]string{
 		codeq.ErrLeaseLost: "lease_lost", codeq.ErrTimeout: "lease_lost", codeq.ErrCancelled: "cancelled", codeq.ErrStopping: "stopping",
 	}
 )
@@ -168,7 +171,9 @@ func describeError(err error) members {
 }
 
 func run(command *command) (members, error) {
-	ctx := context.Background()
+	ctx, abort := context.WithCancel(context.Background())
+	aborts.Store(command.ID, abort)
+	defer aborts.Delete(command.ID)
 	if command.TimeoutMs > 0 {
 		limited, cancel := context.WithTimeout(ctx, milliseconds(command.TimeoutMs))
 		defer cancel()
@@ -189,6 +194,11 @@ func run(command *command) (members, error) {
 			return nil, err
 		}
 		return members{"task": task.ID}, nil
+	case "abort":
+		if abort, isRunning := aborts.Load(command.Call); isRunning {
+			abort.(context.CancelFunc)()
+		}
+		return members{"ok": true}, nil
 	case "createMany":
 		return createMany(ctx, command)
 	case "await":
