@@ -1321,6 +1321,8 @@ export interface components {
          * @description Time at which the task becomes ready. Takes precedence over `delaySeconds`.
          */
         runAt?: string | null;
+        /** @description A key of a producer session, for a task with an `idempotencyMode` other than `window`. It keeps a repeated or late request from replacing a newer task. */
+        sessionKey?: string | null;
         /** @description URL to notify when the task finishes. */
         webhook?: string | null;
       };
@@ -1792,6 +1794,8 @@ export interface components {
        * @description Time at which the task becomes ready. Takes precedence over `delaySeconds`.
        */
       runAt?: string | null;
+      /** @description A key of a producer session, for a task with an `idempotencyMode` other than `window`. It keeps a repeated or late request from replacing a newer task. */
+      sessionKey?: string | null;
       /** @description URL to notify when the task finishes. */
       webhook?: string | null;
     };

@@ -58,6 +58,7 @@ messages! { "producerpb":
         106 expires_in_ms: Option<u64>,
         107 attempt_timeout_ms: Option<u64>,
         108 labels: Vec<Label<'a>>,
+        109 session_key: &'a str,
     }
     Retry<'a> {
         1 policy: &'a str,

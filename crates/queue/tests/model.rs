@@ -85,7 +85,7 @@ enum Step {
         priority: u8,
         schedule: u8,
         key: Option<u8>,
-        /// For a creation without a key: a sequence of a producer session, and the distance of the floor from it.
+        /// Without a key, or with a mode: a sequence of a producer session, and the distance of the floor from it.
         session: Option<(u8, u8)>,
         body: u8,
         max: Option<u8>,
@@ -642,15 +642,18 @@ impl World {
                 // Only a key can be bound until the task has ended.
                 let options = options.as_deref().cloned().unwrap_or_default();
                 let idempotency_mode = options.idempotency_mode.filter(|_| key.is_some());
-                let options = TaskMetadata { idempotency_mode, ..options }.stored();
+                let session = session.map(|(sequence, lag)| {
+                    let floor = sequence.saturating_sub(lag).max(1).into();
+                    SessionKey { session: [7; 16], sequence: sequence.into(), floor }
+                });
+                let session_key = idempotency_mode.and(session).map(Box::new);
+                let options = TaskMetadata { idempotency_mode, session_key, ..options }.stored();
                 let (text, key) = (key.map(|key| KEYS[usize::from(key)]), None);
                 let create =
                     Create { tenant, command, priority, payload, schedule, webhook, max_attempts, key, options };
-                let create = match (text, *session) {
+                let create = match (text, session) {
                     (Some(text), _) => create.keyed(text),
-                    (None, Some((sequence, lag))) => {
-                        let floor = sequence.saturating_sub(lag).max(1).into();
-                        let key = SessionKey { session: [7; 16], sequence: sequence.into(), floor };
+                    (None, Some(key)) => {
                         // Few fields vary, so that some creations are repeats.
                         let schedule = ReadyAt::Now;
                         Create { priority: 0, webhook: "", max_attempts: None, schedule, ..create }.in_session(key)

@@ -7,7 +7,7 @@ use api::v1::limits::{ATTEMPT_SECONDS_MAX, LABEL_VALUE_BYTES_MAX, LABELS_MAX, TA
 use api::v1::{CreateBody, TopicBackoff};
 use api::{ApiResult, Code, Problem};
 use base::{Millis, ScheduleTime};
-use queue::idempotency::scope_digest;
+use queue::idempotency::{SessionKey, scope_digest};
 use queue::op::ReadyAt;
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::OwnBackoff;
@@ -41,6 +41,8 @@ pub struct RequestedOptions<'a> {
     pub labels: Option<Field<'a, Labels>>,
     /// The name of an [`IdempotencyMode`].
     pub idempotency_mode: &'a str,
+    /// The text of a [`SessionKey`], for a task with a mode.
+    pub session_key: &'a str,
     /// Tasks with the same key run one after the other.
     pub ordering_key: &'a str,
     /// Tasks with different keys take turns.
@@ -82,6 +84,7 @@ impl<'a> RequestedOptions<'a> {
             attempt_timeout: body.attempt_timeout,
             labels: body.labels.map(|labels| Field::Json(labels.get())),
             idempotency_mode: body.idempotency_mode.as_deref().unwrap_or_default(),
+            session_key: body.session_key.as_deref().unwrap_or_default(),
             ordering_key: body.ordering_key.as_deref().unwrap_or_default(),
             fairness_key: body.fairness_key.as_deref().unwrap_or_default(),
         }
@@ -122,6 +125,12 @@ impl<'a> RequestedOptions<'a> {
                 Some(mode)
             }
         };
+        let session_key = idempotency_mode.and_then(|_| SessionKey::parse(self.session_key)).map(Box::new);
+        if session_key.is_none() && !self.session_key.is_empty() {
+            let rule =
+                "sessionKey has no effect: it needs an idempotencyMode, and the form of a producer session's key";
+            warnings.add("sessionKey", rule);
+        }
         Ok(TaskMetadata {
             retry: retry.map(|retry| check_retry(&retry)).transpose()?,
             expires_at,
@@ -129,6 +138,7 @@ impl<'a> RequestedOptions<'a> {
             attempt_timeout,
             labels: check_labels(labels)?,
             idempotency_mode,
+            session_key,
             ordering_key: match key.filter(|_| idempotency_mode == Some(IdempotencyMode::Debounce)) {
                 Some(key) => Some(ordering_key_of_debounced(key, self.ordering_key)?),
                 None => check_key("orderingKey", self.ordering_key)?,

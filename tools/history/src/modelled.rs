@@ -117,6 +117,7 @@ pub(crate) fn modelled_options(options: Option<&TaskMetadata>) -> TaskMetadata {
         absent_after_moves: None,
         is_successor: false,
         last_attempt: None,
+        session_key: None,
         trace_parent: None,
         trace_state: None,
         dead_letter_topic: None,

@@ -57,6 +57,9 @@ json_object! {
         /// How long the idempotency key is bound.
         #[schemars(with = "Option<IdempotencyMode>")]
         idempotency_mode: Text<'a> = "idempotencyMode",
+        /// A key of a producer session, for a task with an `idempotencyMode` other than `window`. It keeps a repeated or
+        /// late request from replacing a newer task.
+        session_key: Text<'a> = "sessionKey",
         /// Tasks of the queue with the same ordering key run one after the other.
         #[schemars(length(max = TASK_KEY_BYTES_MAX))]
         ordering_key: Text<'a> = "orderingKey",
@@ -660,11 +663,11 @@ macro_rules! task_without {
     };
 }
 
-task_without!(CallbackTask, "A task that a batch creates.", ["idempotencyKey", "idempotencyMode"]);
+task_without!(CallbackTask, "A task that a batch creates.", ["idempotencyKey", "idempotencyMode", "sessionKey"]);
 task_without!(
     ScheduledTask,
     "The task that a schedule creates.",
-    ["command", "runAt", "delaySeconds", "expiresAt", "idempotencyKey", "idempotencyMode"]
+    ["command", "runAt", "delaySeconds", "expiresAt", "idempotencyKey", "idempotencyMode", "sessionKey"]
 );
 
 fn new_task_without(generator: &mut SchemaGenerator, description: &str, fields: &[&str]) -> Schema {

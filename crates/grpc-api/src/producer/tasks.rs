@@ -218,6 +218,7 @@ fn options_of<'a>(task: &CreateTask<'a>) -> RequestedOptions<'a> {
         attempt_timeout: task.attempt_timeout_ms.map(Seconds::from_ms),
         labels: (!task.labels.is_empty()).then(|| Field::Value(labels())),
         idempotency_mode: task.idempotency_mode,
+        session_key: task.session_key,
         ordering_key: task.ordering_key,
         fairness_key: task.fairness_key,
     }

@@ -58,6 +58,9 @@ impl Fit for End<'_> {
 
 impl Fit for Create<'_> {
     fn fit_to(mut self, version: Version) -> (Self, Vec<LeftOut>) {
+        if let Some(options) = self.options.as_mut().filter(|options| options.session_key.is_some() && version < V0_6) {
+            Arc::make_mut(options).session_key = None;
+        }
         if let Some(options) = &mut self.options
             && let Some(retry) = options.retry.and_then(|retry| older_backoff(retry, version))
         {

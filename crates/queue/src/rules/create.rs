@@ -35,9 +35,8 @@ pub(crate) fn create(
     if store.is_misplaced(queue, create) {
         return Err(Rejection::WrongShard);
     }
-    let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
-    let creation_key = store.effective_key(create);
-    let replaced = match creation_key.map_or(Duplicate::None, |key| store.find_duplicate(queue, create, &key, mode)) {
+    let keys @ [_, creation_key] = store.keys_of(create);
+    let replaced = match store.find_duplicate(queue, create, &keys) {
         Duplicate::Answer(answer) => return answer,
         Duplicate::None => None,
         Duplicate::Replace(slot) => Some(slot),
@@ -73,9 +72,7 @@ pub(crate) fn create(
     let key_text = creation_key.map(CreationKey::stored_text).unwrap_or_default();
     let texts = [(Field::Webhook, create.webhook), (Field::IdempotencyKey, key_text)];
     let extras = Extras::new(&texts, new_options(store, create, id), History::default()).stored();
-    if let Some(creation_key) = &creation_key {
-        store.remember(queue, creation_key, key.0, mode);
-    }
+    store.remember(queue, &keys, key.0, create.idempotency_mode());
     let at = store.clocks().schedule;
     let task = Task {
         key: key.0,
@@ -153,6 +150,7 @@ fn new_options(store: &TaskStore, create: &Create<'_>, id: TaskId) -> Option<Tas
         absent_after_moves: None,
         is_successor: false,
         last_attempt: None,
+        session_key: None,
         ..options.clone()
     };
     options.resolve_batch(id);

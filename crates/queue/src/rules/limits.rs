@@ -80,11 +80,9 @@ pub(crate) fn queue_refusal(store: &TaskStore, encoded: &[u8]) -> Option<Rejecti
     let needs_options = store.queue_policy(queue).is_some_and(|own| own.limits.pending_per_key.is_some());
     let create = &if needs_options { decode_creation(encoded).ok()? } else { plain };
     let checked = check_payload(store, queue, create.payload).and_then(|()| check_limits_for(store, queue, create));
+    let rejection = checked.err()?;
     // Apply decides on a successor, and on a task whose key is only in the checkpoint.
-    checked
-        .err()
-        .filter(|_| {
-            decode_creation(encoded).is_ok_and(|create| create.last_attempt().is_none() && !create.is_successor())
-        })
-        .filter(|_| store.knows_key_of(create) && !store.is_repeat(queue, create) && !store.is_misplaced(queue, create))
+    let create = &decode_creation(encoded).ok()?;
+    let is_ordinary = create.last_attempt().is_none() && !create.is_successor() && store.knows_key_of(create);
+    (is_ordinary && !store.is_repeat(queue, create) && !store.is_misplaced(queue, create)).then_some(rejection)
 }

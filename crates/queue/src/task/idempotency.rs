@@ -27,6 +27,10 @@ pub(crate) enum Duplicate {
     Replace(Slot),
 }
 
+/// The keys of a creation, in the order in which they decide: its [additional key](Create::additional_key), and its
+/// [effective key](TaskStore::effective_key).
+pub(crate) type Keys<'a> = [Option<CreationKey<'a>>; 2];
+
 impl TaskStore {
     /// Returns the idempotency window of a queue.
     pub(super) fn key_window(&self, queue: u32) -> Millis {
@@ -82,39 +86,41 @@ impl TaskStore {
 
     /// Returns whether an earlier creation decides the outcome of this one.
     pub(crate) fn is_repeat(&self, queue: u32, create: &Create<'_>) -> bool {
-        match self.effective_key(create) {
-            None => false,
-            Some(CreationKey::Ordinary(key)) => self.binding(queue, &key.scope).is_some(),
-            Some(key) => !matches!(self.find_duplicate(queue, create, &key, None), Duplicate::None),
-        }
+        self.keys_of(create).iter().flatten().any(|key| match key {
+            CreationKey::Ordinary(key) => self.binding(queue, &key.scope).is_some(),
+            CreationKey::Session { key, checksum } => {
+                !matches!(self.find_in_session(queue, create, key, *checksum), Duplicate::None)
+            }
+        })
     }
 
     /// Returns whether a creation would be answered without a new task. One that replaces a task is not.
     pub(crate) fn is_answered(&self, create: &Create<'_>) -> bool {
-        let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
-        let known = self.queue_id(create.tenant, create.command).zip(self.effective_key(create));
-        known.is_some_and(|(queue, key)| matches!(self.find_duplicate(queue, create, &key, mode), Duplicate::Answer(_)))
+        let queue = self.queue_id(create.tenant, create.command);
+        let duplicate = queue.map(|queue| self.find_duplicate(queue, create, &self.keys_of(create)));
+        matches!(duplicate, Some(Duplicate::Answer(_)))
     }
 
-    /// Returns the effect of its [effective key](TaskStore::effective_key) on a creation.
-    pub(crate) fn find_duplicate(
-        &self,
-        queue: u32,
-        create: &Create<'_>,
-        key: &CreationKey<'_>,
-        mode: Option<IdempotencyMode>,
-    ) -> Duplicate {
-        match key {
-            CreationKey::Ordinary(key) => self.find_bound(queue, key, mode),
+    pub(crate) fn keys_of<'a>(&self, create: &Create<'a>) -> Keys<'a> {
+        [create.additional_key(), self.effective_key(create)]
+    }
+
+    /// Returns the effect of the first of its keys that has one on a creation.
+    pub(crate) fn find_duplicate(&self, queue: u32, create: &Create<'_>, keys: &Keys<'_>) -> Duplicate {
+        let mut effects = keys.iter().flatten().map(|key| match key {
+            CreationKey::Ordinary(key) => self.find_bound(queue, key, create.idempotency_mode()),
             CreationKey::Session { key, checksum } => self.find_in_session(queue, create, key, *checksum),
-        }
+        });
+        effects.find(|effect| !matches!(effect, Duplicate::None)).unwrap_or(Duplicate::None)
     }
 
-    /// Remembers the new task of a key.
-    pub(crate) fn remember(&mut self, queue: u32, key: &CreationKey<'_>, task: u64, mode: Option<IdempotencyMode>) {
-        match key {
-            CreationKey::Ordinary(key) => self.bind(queue, key, task, mode),
-            CreationKey::Session { key, checksum } => self.add_to_session(queue, key, *checksum, task),
+    /// Remembers a new task under its keys.
+    pub(crate) fn remember(&mut self, queue: u32, keys: &Keys<'_>, task: u64, mode: Option<IdempotencyMode>) {
+        for key in keys.iter().flatten() {
+            match key {
+                CreationKey::Ordinary(key) => self.bind(queue, key, task, mode),
+                CreationKey::Session { key, checksum } => self.add_to_session(queue, key, *checksum, task),
+            }
         }
     }
 

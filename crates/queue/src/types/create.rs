@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Millis, ScheduleTime};
 
-use crate::types::options::{LastAttempt, TaskMetadata};
+use crate::types::options::{IdempotencyMode, LastAttempt, TaskMetadata};
 use crate::types::session::SessionKey;
 
 /// A new task.
@@ -54,6 +54,11 @@ impl<'a> Create<'a> {
     /// See [`TaskMetadata::is_successor`].
     pub fn is_successor(&self) -> bool {
         self.options.as_ref().is_some_and(|options| options.is_successor)
+    }
+
+    /// Returns the idempotency mode, if the key is unique only while its task is live.
+    pub fn idempotency_mode(&self) -> Option<IdempotencyMode> {
+        self.options.as_ref()?.idempotency_mode
     }
 
     /// Returns the last attempt of a task that has run in another cluster.

@@ -25,13 +25,18 @@ impl<'a> Create<'a> {
 
     /// Returns the session key that `text` is for this creation. With an idempotency mode, every key is ordinary.
     pub fn parse_session_key(&self, text: &str) -> Option<SessionKey> {
-        let has_mode = self.options.as_ref().is_some_and(|options| options.idempotency_mode.is_some());
-        SessionKey::parse(text).filter(|_| !has_mode)
+        SessionKey::parse(text).filter(|_| self.idempotency_mode().is_none())
     }
 
     /// Returns the session key that this creation carries as an ordinary key.
     pub fn session_in_text(&self) -> Option<SessionKey> {
         self.parse_session_key(self.key?.stored_text())
+    }
+
+    /// Returns the session key that this creation has in addition to a unique key. Its checksum covers that key too.
+    pub fn additional_key(&self) -> Option<CreationKey<'a>> {
+        let key = *self.options.as_ref()?.session_key.as_deref()?;
+        Some(CreationKey::Session { key, checksum: self.checksum(self.key?.stored_text()) })
     }
 
     pub(crate) fn ordinary_key<'t>(&self, text: &'t str) -> IdempotencyKey<'t> {
@@ -40,9 +45,13 @@ impl<'a> Create<'a> {
         IdempotencyKey { text, scope, body }
     }
 
-    /// The checksum covers the queue's name and what [`body_digest`] covers. It needs no cryptographic strength: only
-    /// the producer itself could be misled by a collision.
     pub(crate) fn session_key(&self, key: SessionKey) -> CreationKey<'a> {
+        CreationKey::Session { key, checksum: self.checksum("") }
+    }
+
+    /// The checksum covers the queue's name, what [`body_digest`] covers, and `unique_key`. It needs no cryptographic
+    /// strength: only the producer itself could be misled by a collision.
+    fn checksum(&self, unique_key: &str) -> u32 {
         let numbers = numbers(self.priority, self.max_attempts, &self.schedule);
         let mut hasher = SipHasher13::new();
         for part in [self.command.as_bytes(), &without_space(self.payload), self.webhook.as_bytes()] {
@@ -50,7 +59,8 @@ impl<'a> Create<'a> {
             hasher.write(part);
         }
         hasher.write(numbers.as_flattened());
-        CreationKey::Session { key, checksum: hasher.finish() as u32 }
+        hasher.write(unique_key.as_bytes());
+        hasher.finish() as u32
     }
 }
 

@@ -14,6 +14,7 @@ use crate::types::artifacts::Artifact;
 use crate::types::failure::{ErrorDetails, Failure, StoredDetails};
 use crate::types::logs::Logs;
 use crate::types::queue_policy::OwnBackoff;
+use crate::types::session::SessionKey;
 
 /// Properties that few tasks have. Absent ones need no space anywhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +67,10 @@ pub struct TaskMetadata {
     /// How long the idempotency key is bound. `None`: for the idempotency window.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idempotency_mode: Option<IdempotencyMode>,
+    /// The place of the request in its producer session. An `idempotency_mode` alone cannot tell a late copy of a
+    /// request from a new one. Only in the operation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_key: Option<Box<SessionKey>>,
     /// Tasks of a queue with the same ordering key run one after the other.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ordering_key: Option<Box<str>>,

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use base::Index;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::types::id::unhex;
 
@@ -70,6 +71,18 @@ impl SessionKey {
 impl fmt::Display for SessionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}{:032x}:{}:{}", u128::from_be_bytes(self.session), self.sequence, self.floor)
+    }
+}
+
+impl Serialize for SessionKey {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for SessionKey {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<SessionKey, D::Error> {
+        SessionKey::parse(&String::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("not a session key"))
     }
 }
 

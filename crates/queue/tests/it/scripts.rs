@@ -1188,7 +1188,7 @@ scripts! {
     edit { waiting, payload_memory, amend, delete }
     operations { steps, conflicts, stop, restart, kept, forget }
     history { life, refused, others, truncated }
-    idempotency { repeat, conflict, window, scope, outlives_the_task, until_ended, replace, debounce }
+    idempotency { repeat, conflict, window, scope, outlives_the_task, until_ended, replace, debounce, late_request }
     retention { slices, live_tasks_stay, keyed, discard, discard_own }
     checkpoint { restart_everywhere, born_and_ended_between, payload_memory }
     webhooks { callbacks, redriven, deleted, kept, resent, subscriptions }

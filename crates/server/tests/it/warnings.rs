@@ -190,3 +190,24 @@ async fn no_change_is_discarded_in_silence() {
     assert_eq!(client.post("/tasks", ordered).await.problem(400, "invalid_field")["field"], "orderingKey");
     server.stop().await;
 }
+
+/// Goal: with a session key, a late copy of a request replaces no newer task. Another value of that field, which earlier
+/// releases ignored, gets a warning.
+#[tokio::test]
+async fn a_late_request_replaces_no_newer_change() {
+    let server = Running::open().await;
+    let client = server.client();
+    let change = |version: u32, session_key: String| {
+        json!({"command": "mail", "payload": version, "idempotencyKey": "k", "idempotencyMode": "debounce",
+               "sessionKey": session_key})
+    };
+    let in_session = |version, floor| change(version, format!("codeq-session:{:032x}:{version}:{floor}", 7));
+    assert_eq!(warned(&client.post("/tasks", change(0, "mine".into())).await.expect(202)), ["sessionKey"]);
+    let first = client.post("/tasks", in_session(1, 1)).await.expect(202);
+    client.post("/tasks", in_session(2, 1)).await.expect(202);
+    assert_eq!(client.post("/tasks", in_session(1, 1)).await.expect(202)["id"], first["id"]);
+    client.post("/tasks", in_session(3, 3)).await.expect(202);
+    client.post("/tasks", in_session(2, 1)).await.problem(409, "sequence_settled");
+    assert_eq!(client.post("/tasks/claim", json!({})).await.expect(200)["payload"], 3);
+    server.stop().await;
+}

@@ -289,8 +289,8 @@ impl TaskCreator {
         };
         let (position, task) = Box::pin(self.find_after(position, caller.tenant(), first)).await?;
         // A session remembers a task beyond its deletion, whereas an ordinary key is free again.
-        let is_in_session =
-            matches!(create.key, Some(CreationKey::Session { .. })) || create.session_in_text().is_some();
+        let is_in_session = matches!(create.additional_key().or(create.key), Some(CreationKey::Session { .. }))
+            || create.session_in_text().is_some();
         let task = task.or_else(|| is_in_session.then(|| Arc::new(self.deleted_task(first, create))));
         let task = task.ok_or_else(|| {
             let detail = "the first task of this idempotency key no longer exists; retry the request";

@@ -20,8 +20,7 @@ pub struct OwnValues {
 impl OwnValues {
     /// Returns the values that the producer has chosen.
     pub fn of(create: &Create<'_>) -> OwnValues {
-        let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
-        let replaces = mode == Some(IdempotencyMode::Replace);
+        let replaces = create.idempotency_mode() == Some(IdempotencyMode::Replace);
         OwnValues { priority: create.priority, max_attempts: create.max_attempts, replaces }
     }
 

@@ -12,7 +12,7 @@ const FORGOTTEN_MAX: usize = 4_096;
 impl<'a> Model<'a> {
     /// Returns the answer to a creation that its session decides: a repeat, or a settled sequence.
     pub(super) fn answer_of_session(&self, create: &Create<'a>) -> Option<Result<Outcome, Rejection>> {
-        let CreationKey::Session { key, .. } = create.key? else { return None };
+        let CreationKey::Session { key, .. } = create.additional_key().or(create.key)? else { return None };
         let session = self.sessions.get(&(create.tenant, key.session)).filter(|session| self.lease < session.ends)?;
         if key.sequence < session.floor {
             return Some(Err(Rejection::SequenceSettled));
@@ -28,7 +28,7 @@ impl<'a> Model<'a> {
 
     /// Adds a new task to its session, if it has one.
     pub(super) fn add_to_session(&mut self, create: &Create<'a>, task: u64) {
-        let Some(CreationKey::Session { key, .. }) = create.key else { return };
+        let Some(CreationKey::Session { key, .. }) = create.additional_key().or(create.key) else { return };
         let session = self.sessions.entry((create.tenant, key.session)).or_default();
         if session.ends <= self.lease {
             *session = Session { first: task, ..Session::default() };
