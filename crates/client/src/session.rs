@@ -2,7 +2,7 @@
 //!
 //! A task without an idempotency key gets the key `codeq-session:SESSION:SEQUENCE:FLOOR`. The floor is the lowest
 //! sequence that the client may still send, so the server forgets all below it. An older server takes the text for an
-//! ordinary key.
+//! ordinary key. A debounced task has its own key, and gets the session's in the field `sessionKey`.
 //!
 //! A copy of the process, such as one from a memory snapshot, has the same session. So a sequence consists of the count
 //! of its task and 32 random bits.
@@ -48,19 +48,22 @@ pub(crate) struct Unsettled<'a> {
 }
 
 impl ProducerSession {
-    /// Gives a key to each task of one call that has none.
+    /// Gives a key to each task of one call that has none, or is debounced.
     pub(crate) fn add_keys(&self, tasks: &mut [NewTask]) -> Unsettled<'_> {
         let (id, first, floor) = self.reserve(tasks.len().max(1) as u64);
         let (start, end) = (format!("{KEY_PREFIX}{id}:"), format!(":{}", floor << u32::BITS));
         let random = u64::from(random_bits());
         for (task, count) in tasks.iter_mut().zip(first..) {
             let sequence = (count << u32::BITS) + random;
-            let has_mode = task.extra().idempotency_mode.is_some();
-            task.idempotency_key.get_or_insert_with(|| match has_mode {
-                // A mode applies to ordinary keys only.
-                true => crate::key::ascending(),
-                false => [start.as_str(), &sequence.to_string(), &end].concat(),
-            });
+            let key = || [start.as_str(), &sequence.to_string(), &end].concat();
+            match task.extra.as_mut().filter(|extra| extra.idempotency_mode.is_some()) {
+                None => task.idempotency_key.get_or_insert_with(key),
+                Some(extra) => {
+                    extra.session_key = (extra.idempotency_mode.as_deref() == Some("debounce")).then(key);
+                    // A mode applies to ordinary keys only.
+                    task.idempotency_key.get_or_insert_with(crate::key::ascending)
+                }
+            };
         }
         Unsettled { session: self, id, first, is_settled: false }
     }
@@ -76,6 +79,12 @@ impl ProducerSession {
         sequences.unsettled.insert(first);
         (sequences.id.clone(), first, floor)
     }
+}
+
+/// Returns a task that [`Unsettled::conclude`] has named, without the key that the session has given it.
+pub(crate) fn without_key(task: NewTask) -> NewTask {
+    let has_own_key = task.extra().session_key.is_some();
+    NewTask { idempotency_key: task.idempotency_key.filter(|_| has_own_key), ..task }
 }
 
 impl Sequences {
@@ -110,7 +119,8 @@ impl Unsettled<'_> {
     }
 
     fn shows_copy(&self, task: &NewTask, error: &Error) -> bool {
-        let rest = task.idempotency_key.as_deref().and_then(|key| key.strip_prefix(KEY_PREFIX));
+        let key = task.extra().session_key.as_ref().or(task.idempotency_key.as_ref());
+        let rest = key.and_then(|key| key.strip_prefix(KEY_PREFIX));
         rest.is_some_and(|rest| rest.starts_with(&*self.id))
             && (error.is(Code::SequenceSettled) || error.is(Code::IdempotencyConflict))
     }
@@ -214,5 +224,14 @@ mod tests {
         drop(ProducerSession::default().add_keys(&mut tasks));
         let [own, generated] = tasks.map(|task| task.idempotency_key.expect("it has a key"));
         assert_eq!((own.as_str(), generated.len()), ("own", 32));
+    }
+
+    #[test]
+    fn a_debounced_task_keeps_its_key_beside_that_of_the_session() {
+        let mut tasks = [task().idempotency_key("own").debounced()];
+        drop(session_at(7).add_keys(&mut tasks));
+        let [debounced] = tasks.map(without_key);
+        assert_eq!(debounced.idempotency_key.as_deref(), Some("own"));
+        assert!(debounced.extra().session_key.as_ref().is_some_and(|key| key.starts_with("codeq-session:same:")));
     }
 }

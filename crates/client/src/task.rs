@@ -63,6 +63,9 @@ pub(crate) struct ExtraOptions {
     pub(crate) labels: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) idempotency_mode: Option<Cow<'static, str>>,
+    /// Set by the producer session, for a debounced task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) session_key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ordering_key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -13,6 +13,7 @@ use crate::ordering::{held_up, key_of, may_be_retried, rounds};
 use crate::repeat::Repeat;
 use crate::request::{Call, CallResult, body};
 use crate::routes::BATCH_BYTES_MAX;
+use crate::session::without_key;
 use crate::streams::Receipt;
 use crate::task::{Created, NewTask, Task};
 use crate::warning::Warning;
@@ -64,7 +65,7 @@ impl Client {
                 self.shared.hooks.after_create(&task, &result);
                 return result;
             }
-            task.idempotency_key = None;
+            task = without_key(task);
             is_first_key = false;
         }
     }
@@ -109,8 +110,7 @@ impl Client {
         let begun = Instant::now();
         let (mut results, again) = self.create_in_session(tasks, begun).await;
         if !again.is_empty() {
-            let mut repeated: Vec<NewTask> =
-                again.iter().map(|index| NewTask { idempotency_key: None, ..tasks[*index].clone() }).collect();
+            let mut repeated: Vec<NewTask> = again.iter().map(|index| without_key(tasks[*index].clone())).collect();
             let (later, _) = self.create_in_session(&mut repeated, begun).await;
             for ((index, task), result) in again.into_iter().zip(repeated).zip(later) {
                 (tasks[index], results[index]) = (task, result);

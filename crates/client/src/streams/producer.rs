@@ -174,6 +174,7 @@ impl NewTask {
             ordering_key: extra.ordering_key.as_deref().unwrap_or_default(),
             fairness_key: extra.fairness_key.as_deref().unwrap_or_default(),
             idempotency_mode: extra.idempotency_mode.as_deref().unwrap_or_default(),
+            session_key: extra.session_key.as_deref().unwrap_or_default(),
             retry,
             expires_at: time(&extra.expires_at)?,
             expires_in_ms: extra.expires_in_seconds.map(ms),
