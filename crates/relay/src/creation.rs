@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 use crate::error::Error;
 use crate::event::Event;
 use crate::row::Row;
+use crate::turn::Turn;
 
 /// The server's answer for one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,8 +52,13 @@ struct Item {
 ///
 /// # Errors
 /// The failure does not depend on the rows. Some of their tasks may exist.
-pub(crate) async fn create(client: &Client, rows: &[Row], report: &dyn Fn(Event<'_>)) -> Result<Answer, Error> {
-    let tasks: Vec<&str> = rows.iter().map(|row| row.body.as_deref().expect("a plan sends no invalid row")).collect();
+pub(crate) async fn create(
+    client: &Client,
+    rows: &[Row],
+    turn: Turn,
+    report: &dyn Fn(Event<'_>),
+) -> Result<Answer, Error> {
+    let tasks: Vec<_> = (0..).zip(rows).map(|(index, row)| row.task(|| turn.session_key(index))).collect();
     let body = format!(r#"{{"tasks":[{}]}}"#, tasks.join(","));
     let sent = client.send(AnyRequest::post("/v1/codeq/tasks/batch", body, Repeat::Always)).await;
     let results = sent.and_then(|answer| {
@@ -84,6 +90,8 @@ fn outcome_of(Item { task, mut problem }: Item) -> Outcome {
     match problem.status {
         _ if problem.code == Code::QueueFull.name() && field == "fairnessKey" => Outcome::KeyFull(reason),
         _ if problem.code == Code::QueueFull.name() => Outcome::QueueFull(reason),
+        // The clock of PostgreSQL has gone back, and will catch up.
+        _ if problem.code == Code::SequenceSettled.name() => Outcome::Later(reason),
         400 | 403 | 409 | 413 | 422 => Outcome::Refused(reason),
         _ => Outcome::Later(reason),
     }
@@ -123,6 +131,7 @@ mod tests {
         assert!(matches!(outcome(Code::IdempotencyConflict, ""), Outcome::Refused(_)));
         assert!(matches!(outcome(Code::QueueFull, ""), Outcome::QueueFull(_)));
         assert!(matches!(outcome(Code::QueueFull, "fairnessKey"), Outcome::KeyFull(_)));
+        assert!(matches!(outcome(Code::SequenceSettled, ""), Outcome::Later(_)));
         for code in [Code::OutcomeUnknown, Code::NoSpace, Code::QuotaExceeded, Code::Internal, Code::NoLeader] {
             assert!(matches!(outcome(code, ""), Outcome::Later(_)), "{code:?}");
         }

@@ -18,6 +18,7 @@
 //! - A row is deleted only after the server has acknowledged its task. Each attempt sends the same idempotency key.
 //! - Rows whose order matters share a *lane*. A row is sent only after all earlier rows of its lanes are acknowledged
 //!   or deleted. Held and refused rows store their lanes, so that a round finds them through an index.
+//! - A request that arrives late replaces no task of a later one: see `turn`.
 //! - PostgreSQL has all state that the order depends on. A relay that dies loses only the position of its sweep.
 //! - The memory of a relay is that of two pages of rows.
 
@@ -28,6 +29,7 @@ mod round;
 mod plan;
 mod row;
 mod sweep;
+mod turn;
 
 mod creation;
 mod outbox;

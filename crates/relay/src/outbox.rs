@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::plan::Verdict;
 use crate::row::{Content, KEY_FIELDS, Lane, Row, TASK_BYTES_MAX};
 use crate::table::Table;
+use crate::turn::Turn;
 use crate::url::DatabaseUrl;
 
 /// Maximum number of rows in a page.
@@ -63,6 +64,7 @@ impl Outbox {
 
     /// Checks the columns and the permissions. A relay that cannot delete a row would send it again and again.
     pub(crate) async fn check(&self) -> Result<(), Error> {
+        self.take_turn(&[]).await?;
         self.delete(&[]).await?;
         self.set_aside(&[]).await
     }
@@ -82,13 +84,19 @@ impl Outbox {
         column(&self.one(&lock).await?, 0)
     }
 
-    /// Locks the held ones of `rows`, and returns those that no other transaction is changing. It also confirms that
-    /// the transaction, and thus the table's lock, still exists, and restarts its idle timeout.
-    pub(crate) async fn lock_held(&self, rows: &[Row]) -> Result<Vec<i64>, Error> {
+    /// Prepares the request of `rows`: locks the held ones, and returns those that no other transaction is changing. It
+    /// also confirms that the transaction, and thus the table's lock, still exists, and restarts its idle timeout.
+    pub(crate) async fn take_turn(&self, rows: &[Row]) -> Result<(Turn, Vec<i64>), Error> {
         let ids: Vec<i64> = rows.iter().filter(|row| row.is_held).map(|row| row.id).collect();
-        let sql = format!("SELECT id FROM {} WHERE id = ANY ($1) FOR UPDATE SKIP LOCKED", self.table);
-        let locked = self.connection.query(&sql, &[(&ids, Type::INT8_ARRAY)]).await?;
-        locked.iter().map(|row| column(row, 0)).collect()
+        let sql = format!(
+            "SELECT concat_ws(' ', system_identifier, current_database(), '{0}'::regclass::oid),
+                 (extract(epoch FROM clock_timestamp()) * 1000000)::int8,
+                 ARRAY(SELECT id FROM {0} WHERE id = ANY ($1) FOR UPDATE SKIP LOCKED)
+             FROM pg_control_system()",
+            self.table
+        );
+        let found = only(self.connection.query(&sql, &[(&ids, Type::INT8_ARRAY)]).await?)?;
+        Ok((Turn::new(column(&found, 0)?, column(&found, 1)?), column(&found, 2)?))
     }
 
     pub(crate) async fn commit(&self) -> Result<(), Error> {
@@ -236,9 +244,12 @@ impl Outbox {
     }
 
     async fn one(&self, sql: &str) -> Result<tokio_postgres::Row, Error> {
-        let row = self.connection.query(sql, &[]).await?.pop();
-        row.ok_or_else(|| Error::Outage("PostgreSQL: a statement has returned no row".into()))
+        only(self.connection.query(sql, &[]).await?)
     }
+}
+
+fn only(mut rows: Vec<tokio_postgres::Row>) -> Result<tokio_postgres::Row, Error> {
+    rows.pop().ok_or_else(|| Error::Outage("PostgreSQL: a statement has returned no row".into()))
 }
 
 fn column<'a, T: FromSql<'a>>(row: &'a tokio_postgres::Row, index: usize) -> Result<T, Error> {

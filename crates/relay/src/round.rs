@@ -92,14 +92,14 @@ impl Round<'_> {
                 break;
             }
             // Without its lock, this relay could replace a newer task of another relay by an older one.
-            let locked = self.outbox.lock_held(&rows).await?;
+            let (turn, locked) = self.outbox.take_turn(&rows).await?;
             // The deletion of a row that an operator is changing would stop the whole round.
             let in_use = rows.extract_if(.., |row| row.is_held && !locked.contains(&row.id));
             in_use.for_each(|row| plan.decide(row, Verdict::Hold));
             if rows.is_empty() {
                 continue;
             }
-            match create(self.client, &rows, self.report).await {
+            match create(self.client, &rows, turn, self.report).await {
                 Ok(Answer::Each(outcomes)) => {
                     for (row, outcome) in rows.into_iter().zip(outcomes) {
                         let verdict = self.verdict(&row, outcome);

@@ -3,6 +3,7 @@
 //! The server decides whether a task is valid. This module reads only the keys, also those of an invalid task, because
 //! a refused row holds back the later rows of its keys.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use api::names::{Meaning, meaning};
@@ -79,6 +80,16 @@ impl Row {
 
     fn invalid(id: i64, reason: String) -> Row {
         Row { id, is_held: false, body: Err(reason), ordering_lane: None, unique_lane: None, queue: 0, fairness_key: 0 }
+    }
+
+    /// Returns the JSON of a valid row for one request. An idempotency key with a mode does not reveal a late copy of a
+    /// request, so such a task gets `session_key` too.
+    pub(crate) fn task(&self, session_key: impl FnOnce() -> String) -> Cow<'_, str> {
+        let body = self.body.as_deref().expect("a plan sends no invalid row");
+        match body.strip_suffix('}').filter(|_| self.unique_lane.is_some()) {
+            Some(members) => format!(r#"{members},"sessionKey":"{}"}}"#, session_key()).into(),
+            None => body.into(),
+        }
     }
 
     pub(crate) fn lanes(&self) -> impl Iterator<Item = Lane> + use<> {

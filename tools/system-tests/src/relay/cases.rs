@@ -1,10 +1,14 @@
 //! Situations that a random load reaches only by chance. Each case leaves the table empty.
 
-use anyhow::{Result, ensure};
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+
+use anyhow::{Context, Result, ensure};
 use harness::{PATIENCE, Process, Signal, eventually, status_bytes};
+use serde_json::Value;
 
 use crate::postgres::PASSWORD;
-use crate::relay::site::{Site, stop};
+use crate::relay::site::{Site, command, stop};
 
 /// The bound on the memory of a relay beside rows of 200 MB in total.
 const MEMORY_BYTES_MAX: u64 = 128 << 20;
@@ -81,6 +85,41 @@ pub(super) fn crash_before_deletion(site: &mut Site) -> Result<()> {
     site.wait_for_rows(0, 0)?;
     site.wait_for_tasks("repeated", [1, 2, 5])?;
     stop(relay)
+}
+
+/// Goal: a request that a proxy delivers after the relay has repeated it replaces no later change. The second relay has
+/// only the permissions that the guide names.
+pub(super) fn late_request(site: &mut Site) -> Result<()> {
+    let change = |n| tasks("changed", (n, n), ", 'idempotencyKey', 'one', 'idempotencyMode', 'debounce'");
+    site.insert(&change(1))?;
+    let proxy = TcpListener::bind("127.0.0.1:0")?;
+    let stuck = Process::start(command(&site.codeq, &site.postgres.url(), &[proxy.local_addr()?]), None)?;
+    let late = first_creation(&proxy)?;
+    stuck.kill()?;
+    let grant = "GRANT SELECT, UPDATE, DELETE ON codeq_outbox TO plain";
+    site.postgres.sql(&format!("CREATE USER plain PASSWORD '{PASSWORD}'; {grant}"))?;
+    let relay = site.relay_at(&site.postgres.url().replace("shop:", "plain:"), &[])?;
+    site.insert(&change(2))?;
+    site.wait_for_rows(0, 0)?;
+    let answer = site.cluster.ask(0, "POST", "/v1/codeq/tasks/batch", &late)?.json()?;
+    ensure!(answer["results"][0]["code"] == "sequence_settled", "the late request {late} has returned {answer}");
+    site.wait_for_tasks("changed", [2])?;
+    stop(relay)
+}
+
+/// Returns the body of the first request with tasks, and answers no request.
+fn first_creation(proxy: &TcpListener) -> Result<Value> {
+    proxy.set_nonblocking(true)?;
+    eventually(PATIENCE, || {
+        let (connection, _) = proxy.accept()?;
+        connection.set_nonblocking(false)?;
+        connection.set_read_timeout(Some(PATIENCE))?;
+        let mut request = BufReader::new(connection);
+        let head: Vec<String> =
+            (&mut request).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        ensure!(head.first().is_some_and(|line| line.starts_with("POST ")), "the relay has sent {head:?}");
+        Ok(serde_json::Deserializer::from_reader(request).into_iter().next().context("the request has no body")??)
+    })
 }
 
 /// Goal: no content stops the other rows or fills the memory, and a refused row holds back its key until it is

@@ -48,6 +48,7 @@ pub fn test(codeq: &Path, options: &RelayOptions) -> Result<()> {
     step("wrong setup", &cases::wrong_setup)?;
     step("late commit", &cases::late_commit)?;
     step("crash before the deletion", &cases::crash_before_deletion)?;
+    step("late request", &cases::late_request)?;
     step("malformed rows", &cases::malformed_rows)?;
     step("open correction", &cases::open_correction)?;
     step("held rows", &|site| cases::held_rows(site, held_rows))?;
