@@ -17,7 +17,7 @@ const keyRenewals = 3
 // A creation is a task on its way to the server.
 type creation struct {
 	wire *wireTask
-	// body is wire with its current key.
+	// body is wire with its current session key.
 	body encoded
 	// key is the zero value if the task has no key of a producer session.
 	key      sessionKey
@@ -36,18 +36,23 @@ func (c *creation) succeed(task *Task) {
 	c.task, c.err = task, nil
 }
 
-// beginCreation gives a task without an idempotency key one, just before its first request. It sets body or err.
+// beginCreation gives a task the keys that it lacks, just before its first request. It sets body or err.
 func (c *Client) beginCreation(item *creation) {
-	switch {
-	case item.wire.Key != "":
-	case item.wire.KeyMode != "":
+	if item.wire.Key == "" && item.wire.KeyMode != "" {
 		c.warnOfMissingKey(item.wire)
 		item.wire.Key = randomHex(16)
-	default:
-		item.key = c.cluster.producer.begin()
-		item.wire.Key = item.key.text
 	}
-	item.body, item.err = item.wire.encode()
+	keyed := *item.wire
+	switch {
+	case keyed.Key == "":
+		item.key = c.cluster.producer.begin()
+		keyed.Key = item.key.text
+	case keyed.KeyMode == Debounce:
+		// Without a session, a late copy of this request would replace a newer task.
+		item.key = c.cluster.producer.begin()
+		keyed.SessionKey = item.key.text
+	}
+	item.body, item.err = keyed.encode()
 }
 
 // warnOfMissingKey logs once for each queue that the mode of a task without a key has no effect.
@@ -72,7 +77,7 @@ func (c *Client) renewKey(item *creation) bool {
 		return false
 	}
 	c.cluster.producer.end(item.key, false)
-	item.wire.Key, item.renewals = "", item.renewals+1
+	item.renewals++
 	c.beginCreation(item)
 	return true
 }

@@ -131,6 +131,7 @@ type wireTask struct {
 	Key         string          `json:"idempotencyKey,omitempty"`
 
 	KeyMode        KeyBinding        `json:"idempotencyMode,omitempty"`
+	SessionKey     string            `json:"sessionKey,omitempty"`
 	OrderingKey    string            `json:"orderingKey,omitempty"`
 	FairnessKey    string            `json:"fairnessKey,omitempty"`
 	Retry          *wireBackoff      `json:"retry,omitempty"`

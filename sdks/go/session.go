@@ -17,8 +17,8 @@ const (
 	countLimit = 1 << (53 - randomBits)
 )
 
-// A producer makes the idempotency keys of the tasks for which the program names none. Each key contains a session, the
-// task's sequence number and the lowest one that is not settled, so the server can forget the keys below it.
+// A producer makes the keys of debounced tasks, and of the tasks for which the program names none. Each key contains a
+// session, the task's sequence number and the lowest one that is not settled, so the server can forget the keys below it.
 type producer struct {
 	mutex   sync.Mutex
 	current *session

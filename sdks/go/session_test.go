@@ -163,6 +163,49 @@ func TestCopyOfTheProcess(t *testing.T) {
 	}
 }
 
+var debounced = []codeq.TaskOption{codeq.Key("document"), codeq.KeyMode(codeq.Debounce)}
+
+func TestALateCopyOfADebouncedCreationChangesNothing(t *testing.T) {
+	var keys sessionKeys
+	var bodies []string
+	server, client := intercepted(t, func(_ http.ResponseWriter, _ *http.Request, body string, pass func()) {
+		keys.note(body)
+		bodies = append(bodies, body)
+		pass()
+	})
+	replay := func(body string) *httptest.ResponseRecorder {
+		answer := httptest.NewRecorder()
+		server.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, "/v1/codeq/tasks", strings.NewReader(body)))
+		return answer
+	}
+	first := mustCreate(t, client, "a", 1, debounced...)
+	expect(t, "key", first.Key, "document")
+	// This change of another producer leaves the floor of the session where it is.
+	mustCreate(t, server.Client(), "a", 2, debounced...)
+	repeat := replay(bodies[0])
+	expect(t, "repeat", repeat.Header().Get("Idempotency-Replayed") == "true" && strings.Contains(repeat.Body.String(), first.ID), true)
+	mustCreate(t, client, "a", 3, debounced...)
+	expect(t, "below the floor", strings.Contains(replay(bodies[0]).Body.String(), "sequence_settled"), true)
+	tasks := server.Tasks("a")
+	expect(t, "tasks", fmt.Sprint(len(tasks), tasks[2].State), "3READY")
+	mustCreate(t, client, "b", 4, codeq.Key("document"), codeq.KeyMode(codeq.Replace))
+	mustCreate(t, client, "b", 5)
+	expect(t, "keys", fmt.Sprint(keys.numbers, len(slices.Compact(keys.sessions))), "[1:1 2:2 3:3] 1")
+}
+
+func TestADebouncedCreationLeavesTheSessionOfACopy(t *testing.T) {
+	var keys sessionKeys
+	server, client := intercepted(t, func(_ http.ResponseWriter, _ *http.Request, body string, pass func()) {
+		keys.note(body)
+		pass()
+	})
+	mustCreate(t, client, "a", 1, debounced...)
+	mustCreate(t, server.Client(), "copy", nil, codeq.Key(fmt.Sprintf("codeq-session:%s:%d:%[2]d", keys.sessions[0], uint64(9<<32))))
+	expect(t, "key", mustCreate(t, client, "a", 2, debounced...).Key, "document")
+	expect(t, "keys", fmt.Sprint(keys.numbers), "[1:1 2:2 1:1]")
+	expect(t, "the first change", server.Tasks("a")[0].State, codeq.Cancelled)
+}
+
 func manyTasks(count int) []codeq.NewTask {
 	tasks := make([]codeq.NewTask, count)
 	for place := range tasks {

@@ -155,6 +155,7 @@ type task struct {
 	LeaseMs         int64           `json:"leaseMs,omitempty"`
 
 	KeyMode      codeq.KeyBinding  `json:"idempotencyMode,omitempty"`
+	SessionKey   string            `json:"sessionKey,omitempty"`
 	Labels       map[string]string `json:"labels,omitempty"`
 	Progress     int               `json:"progress,omitempty"`
 	ProgressText string            `json:"progressText,omitempty"`
@@ -182,6 +183,9 @@ type task struct {
 	batch *batch
 }
 
+// A replayedTask answers the creation of one task with an earlier task.
+type replayedTask struct{ task }
+
 type object = map[string]any
 
 // transport calls a handler in place of a connection.
@@ -207,6 +211,9 @@ func (s *Server) mux() http.Handler {
 				request = s.warnOfBody(request)
 			}
 			status, body := answer(request)
+			if _, isReplayed := body.(replayedTask); isReplayed {
+				writer.Header().Set("Idempotency-Replayed", "true")
+			}
 			writer.WriteHeader(status)
 			if status != http.StatusNoContent {
 				// A recorder accepts every write.
@@ -330,7 +337,10 @@ func (s *Server) add(new *task, header http.Header) (int, any, bool) {
 }
 
 func (s *Server) create(request *http.Request) (int, any) {
-	status, body, _ := s.add(read[*task](request), request.Header)
+	status, body, replayed := s.add(read[*task](request), request.Header)
+	if replayed {
+		return status, replayedTask{body.(task)}
+	}
 	return status, body
 }
 

@@ -13,7 +13,7 @@ import (
 var (
 	// honoured contains the members of requests that the server in memory applies. It warns of all others.
 	honoured = strings.Fields(`
-		command payload priority maxAttempts idempotencyKey idempotencyMode labels attemptTimeoutSeconds
+		command payload priority maxAttempts idempotencyKey idempotencyMode sessionKey labels attemptTimeoutSeconds
 		name dependsOn dependsOnAll ifFailed open seal key occurrence reason force
 		commands count instance leaseSeconds waitSeconds order
 		taskId leaseToken extendSeconds progress progressText state text offset
