@@ -64,8 +64,8 @@ export interface NewTask {
 /** A new task as a JSON object. */
 export interface Draft {
   readonly json: string;
-  /** Whether it has an idempotency key. The others get one of the client's session. */
-  readonly isKeyed: boolean;
+  /** The field that gets a key of the client's session, if the task needs one. */
+  readonly sessionField: "idempotencyKey" | "sessionKey" | undefined;
   readonly trace: Trace | undefined;
 }
 
@@ -82,7 +82,13 @@ export function draft({ queue, payload, options }: NewTask, settings: JsonSettin
   // Most tasks have no options, and their conversion is a noticeable part of a creation.
   const fields = Object.keys(options).length === 0 ? { command: queue } : { ...taskFields(options), command: queue, idempotencyKey };
   const json = withPayload(fields, payload, settings);
-  return { json, isKeyed: idempotencyKey !== undefined, trace: checkTrace(options.trace) };
+  return { json, sessionField: sessionFieldOf(idempotencyKey, options), trace: checkTrace(options.trace) };
+}
+
+function sessionFieldOf(idempotencyKey: string | undefined, { idempotencyMode }: CreateOptions): Draft["sessionField"] {
+  if (idempotencyKey === undefined) return "idempotencyKey";
+  // Without a session, a late copy of the request would replace a newer task.
+  return idempotencyMode === "debounce" ? "sessionKey" : undefined;
 }
 
 /** Converts the options of a task to the fields of a request. */

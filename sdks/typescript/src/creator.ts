@@ -7,7 +7,7 @@ import { batchLength, type Draft, traceHeaders } from "./creation.js";
 import { CodeqError, type Problem } from "./errors.js";
 import { isFinal, itemPauseMs } from "./repeat.js";
 import type { SessionKey, Sessions } from "./session.js";
-import type { TaskRecord, Trace } from "./task.js";
+import type { TaskRecord } from "./task.js";
 import type { Warning } from "./warnings.js";
 
 /** The outcome for one task. */
@@ -15,8 +15,7 @@ export type Creation = { task: TaskRecord; isReplayed: boolean } | { error: Code
 
 /** A task whose first request is due or has been sent. */
 interface Pending {
-  readonly json: string;
-  readonly trace: Trace | undefined;
+  readonly draft: Draft;
   key: SessionKey | undefined;
   /** Number of keys that it had before. */
   renewals: number;
@@ -70,7 +69,7 @@ export class Creator {
         void this.#sendOne(this.#begin(draft, done), retryMs);
         return;
       }
-      this.#queued.push({ json: draft.json, isKeyed: draft.isKeyed, trace: draft.trace, done });
+      this.#queued.push({ json: draft.json, sessionField: draft.sessionField, trace: draft.trace, done });
       if (this.#queued.length > 1) return;
       // A busy producer also gathers the tasks of other callbacks. For a single task, that wait only costs time.
       // A promise also runs under the fake timers of Jest, which stop `process.nextTick` and `queueMicrotask`.
@@ -119,9 +118,9 @@ export class Creator {
   };
 
   /** Gives a task its key. */
-  #begin({ json, isKeyed, trace }: Draft, done: Pending["done"]): Pending {
+  #begin(draft: Draft, done: Pending["done"]): Pending {
     this.#open += 1;
-    return { json, trace, key: isKeyed ? undefined : this.#sessions.key(), renewals: 0, isMaybeDone: false, done };
+    return { draft, key: draft.sessionField && this.#sessions.key(), renewals: 0, isMaybeDone: false, done };
   }
 
   /** Ends a task with its error, or returns true if it has got the key of a new session and must be sent again. */
@@ -148,7 +147,7 @@ export class Creator {
 
   async #sendOne(pending: Pending, retryMs?: number): Promise<void> {
     try {
-      const call = post("/v1/codeq/tasks", keyedJson(pending), { headers: traceHeaders(pending.trace), retryMs });
+      const call = post("/v1/codeq/tasks", keyedJson(pending), { headers: traceHeaders(pending.draft.trace), retryMs });
       const { body, isReplayed } = await this.#calls.call<TaskRecord>(call);
       this.#end(pending, { task: body, isReplayed });
     } catch (error) {
@@ -178,7 +177,7 @@ export class Creator {
     let items: readonly Item[];
     try {
       const body = `{"tasks":[${batch.map(keyedJson).join(",")}]}`;
-      const call = post("/v1/codeq/tasks/batch", body, { headers: traceHeaders(batch[0]?.trace), retryMs });
+      const call = post("/v1/codeq/tasks/batch", body, { headers: traceHeaders(batch[0]?.draft.trace), retryMs });
       const called = await this.#calls.call<{ results: Item[]; warnings?: Warning[] }>(call);
       for (const pending of batch) pending.isMaybeDone ||= called.isMaybeDone;
       items = called.body.results;
@@ -213,8 +212,8 @@ export class Creator {
   }
 }
 
-function keyedJson({ json, key }: Pending): string {
-  return key ? `{"idempotencyKey":"${key.text}",${json.slice(1)}` : json;
+function keyedJson({ draft: { json, sessionField }, key }: Pending): string {
+  return key && sessionField ? `{"${sessionField}":"${key.text}",${json.slice(1)}` : json;
 }
 
 /** Gives a warning of a request to the task that it concerns, or to all. */

@@ -4,7 +4,7 @@ import type { Warning } from "./warnings.js";
 
 /** The members of requests that the test mode acts on. Any other one causes a warning. */
 const HONOURED = new Set([
-  ...["command", "payload", "priority", "maxAttempts", "idempotencyKey", "idempotencyMode", "labels"],
+  ...["command", "payload", "priority", "maxAttempts", "idempotencyKey", "idempotencyMode", "sessionKey", "labels"],
   ...["attemptTimeoutSeconds", "traceParent", "traceState", "reason", "force"],
   ...["name", "dependsOn", "dependsOnAll", "ifFailed", "open", "seal", "key", "occurrence"],
   ...["commands", "count", "order", "instance", "leaseSeconds", "waitSeconds"],

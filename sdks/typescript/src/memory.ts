@@ -25,6 +25,7 @@ interface Stored extends TaskRecord, Pick<CreateOptions, "idempotencyMode"> {
   priority: number;
   attempts: number;
   idempotencyKey?: string;
+  sessionKey?: string;
   cancelRequested?: boolean;
   /** The result that a worker reported. */
   result?: { taskId: string; status: string; result?: unknown; error?: string; attempt: number };
@@ -168,8 +169,9 @@ export class MemoryServer implements Endpoint {
 
   #create(input: Stored, prefix = ""): Stored | Problem {
     checkTask(input, prefix);
-    const { command, payload, idempotencyKey: key, idempotencyMode: mode = "window" } = input;
-    if (key?.startsWith(SESSION_PREFIX)) return this.#createInSession(input, key);
+    const { command, payload, idempotencyKey: key, idempotencyMode: mode = "window", sessionKey } = input;
+    if (sessionKey && mode !== "window") return this.#createInSession({ ...input, sessionKey: undefined }, sessionKey);
+    if (key?.startsWith(SESSION_PREFIX)) return this.#createInSession({ ...input, idempotencyKey: undefined }, key);
     const first = key === undefined ? undefined : [...this.#tasks.values()].findLast((task) => task.command === command && task.idempotencyKey === key);
     if (first?.state === "READY" && (mode === "replace" || mode === "debounce")) this.#end(first, "CANCELLED", "REPLACED");
     if (first?.state === "LEASED" && mode === "replace") return Object.assign({ isReplayed: true, warnings: [DISCARDED] }, first);
@@ -209,6 +211,7 @@ export class MemoryServer implements Endpoint {
     return task;
   }
 
+  /** `input` lacks the session key `key`. */
   #createInSession(input: Stored, key: string): Stored | Problem {
     const [, id = "", sequenceText, floorText] = key.split(":");
     const sequence = Number(sequenceText);
@@ -219,7 +222,7 @@ export class MemoryServer implements Endpoint {
     for (const settled of session.tasks.keys()) if (settled < session.floor) session.tasks.delete(settled);
     const first = session.tasks.get(sequence);
     if (first) return Object.assign({ isReplayed: true }, first);
-    const task = this.#create({ ...input, idempotencyKey: undefined });
+    const task = this.#create(input);
     if (!("code" in task)) session.tasks.set(sequence, task);
     return task;
   }

@@ -1,5 +1,5 @@
 /**
- * Producer sessions: the idempotency keys of tasks whose producer names none.
+ * Producer sessions: the keys of debounced tasks, and of tasks whose producer names none.
  *
  * A key is `codeq-session:SESSION:SEQUENCE:FLOOR`. `FLOOR` is the lowest sequence that the client may still send, so the
  * server can forget the keys below it. A server without sessions treats the text as an ordinary key.

@@ -2,7 +2,10 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 
+import type { Endpoint, Exchange } from "../src/endpoint.js";
 import { Codeq, CreateManyError } from "../src/index.js";
+import { MemoryServer } from "../src/memory.js";
+import { MemoryWarnings } from "../src/memory-warnings.js";
 import { Sessions } from "../src/session.js";
 import { TestCodeq } from "../src/testing.js";
 import { startFake } from "./server.js";
@@ -93,6 +96,48 @@ test("the test mode repeats a sequence until the floor has passed it", async () 
   await codeq.create("a", 2, key("2:2"));
   await assert.rejects(codeq.create("a", 1, key("1:1")), { code: "sequence_settled" });
   assert.equal(codeq.tasks().length, 2);
+});
+
+const DEBOUNCED = { idempotencyKey: "document", idempotencyMode: "debounce" } as const;
+
+/** Returns a server in memory, and an endpoint with its own session that records the requests for that server. */
+function recordedMemory(): { server: MemoryServer; endpoint: Endpoint; sent: Exchange[] } {
+  const server = new MemoryServer(new MemoryWarnings(({ detail }) => assert.fail(detail)));
+  const sent: Exchange[] = [];
+  const exchange: Endpoint["exchange"] = (request) => {
+    sent.push(request);
+    return server.exchange(request);
+  };
+  return { server, sent, endpoint: { url: `memory:${randomUUID()}`, exchange, close: () => undefined } };
+}
+
+const sessionKeyOf = ({ body }: Exchange): string => /"sessionKey":"([^"]+)"/.exec(body!)?.[1] ?? "";
+
+test("a late copy of a debounced creation changes nothing", async () => {
+  const { server, endpoint, sent } = recordedMemory();
+  await using codeq = new Codeq({}, [endpoint]);
+  await using other = new Codeq({}, [server]);
+  const first = await codeq.create("a", 1, DEBOUNCED);
+  // This change of another producer leaves the floor of the session where it is.
+  await other.create("a", 2, DEBOUNCED);
+  const repeat = await server.exchange(sent[0]!);
+  assert(repeat.isReplayed && repeat.body.includes(first.id));
+  await codeq.createMany("a", [3], DEBOUNCED);
+  assert((await server.exchange(sent[0]!)).body.includes("sequence_settled"));
+  assert.deepEqual(server.list().map(({ state }) => state), ["CANCELLED", "CANCELLED", "READY"]);
+  await codeq.create("b", 4, { ...DEBOUNCED, idempotencyMode: "replace" });
+  assert.deepEqual(sent.map(sessionKeyOf).map(numbers), ["1:1", "2:2", ""]);
+});
+
+test("a debounced creation leaves the session of a copy", async () => {
+  const { server, endpoint, sent } = recordedMemory();
+  await using codeq = new Codeq({}, [endpoint]);
+  await using copy = new Codeq({}, [server]);
+  await codeq.create("a", 1, DEBOUNCED);
+  await copy.create("b", 1, { idempotencyKey: `codeq-session:${session(sessionKeyOf(sent[0]!))!}:${9 * 2 ** 32}:${9 * 2 ** 32}` });
+  await codeq.create("a", 2, DEBOUNCED);
+  assert.deepEqual(sent.map(sessionKeyOf).map(numbers), ["1:1", "2:2", "1:1"]);
+  assert.deepEqual(server.list("a").map(({ state }) => state), ["CANCELLED", "READY"]);
 });
 
 test("the clients of a process share a session, whose sequences have a random part", async (t) => {
