@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from harness import Json, Run, Server, expect, expect_equal
+import json
+
+from harness import PASS, Json, Run, Server, expect, expect_equal, request
 
 from .catalog import scenario
 from .steps import LEASE_MS, completed, returns, work
@@ -40,6 +42,29 @@ def debounce(run: Run) -> None:
     expect_equal(completed(subject, last), {"version": 3}, "result of the last change")
     expect_equal(run.server.task(replaced)["state"], "CANCELLED", "state of the replaced change")
     expect_equal([event.task for event in subject.events("started")], [unrelated, last], "tasks that have started")
+
+
+@scenario
+def debounce_late_copy(run: Run) -> None:
+    """Keeps the last debounced change when a proxy delivers an earlier request again."""
+    proxy = run.proxy(run.server, lambda _: PASS)
+    subject = run.subject(proxy.url)
+    tasks = {subject.create(run.queue, returns({"version": 1}), key="document", keyMode="debounce")}
+    recorded = next(call for call in proxy.calls if call.is_create())
+
+    def deliver_copy(after: str) -> None:
+        # The server answers with the first task, or refuses the copy if the subject has settled its sequence.
+        request(run.server.url, "POST", recorded.path, json.loads(recorded.body))
+        expect_equal({task["id"] for task in run.server.tasks(run.queue)}, tasks, f"tasks after {after} and a late copy")
+
+    change = {"command": run.queue, "payload": returns({"version": 2}), "idempotencyKey": "document", "idempotencyMode": "debounce"}
+    tasks.add(run.server.post("/v1/codeq/tasks", change)["id"])
+    deliver_copy("the change of another producer")
+    tasks.add(last := subject.create(run.queue, returns({"version": 3}), key="document", keyMode="debounce"))
+    deliver_copy("the next change of the subject")
+    work(subject, run.queue)
+    expect_equal(completed(subject, last), {"version": 3}, "result of the last change")
+    expect_equal([event.task for event in subject.events("started")], [last], "tasks that have started")
 
 
 @scenario
