@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError, Future
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import asdict, dataclass
@@ -32,6 +33,7 @@ from codeq import (
     Release,
     Retry,
     Task,
+    TaskHandle,
     TaskOptions,
     WorkerOptions,
     current_job,
@@ -39,6 +41,8 @@ from codeq import (
 from codeq.worker import Worker
 
 IS_ASYNC = "--async" in sys.argv
+LOOP = asyncio.new_event_loop()
+"""Runs the creations with `--async`. Only the calls of one loop can share a request."""
 OUTPUT = threading.Lock()
 DESCRIBE = {"act": "describe"}
 """What a handler does if the payload is `null`."""
@@ -69,6 +73,8 @@ worker: Worker | None = None
 stopped: Worker | None = None
 working: threading.Thread | None = None
 counts_interrupted = False
+creations: dict[int, Future[TaskHandle[Any]]] = {}
+"""The running creations with `--async`, by the id of their command."""
 
 
 def write(**members: object) -> None:
@@ -259,7 +265,12 @@ def create(client: Codeq, members: dict[str, Any]) -> str:
     """Runs the command `create` and returns the id of the task."""
     TRACE_PARENT.set(members.get("traceParent"))
     if IS_ASYNC:
-        return asyncio.run(client.acreate(members["queue"], members["payload"], **options(members))).id
+        call = asyncio.run_coroutine_threadsafe(client.acreate(members["queue"], members["payload"], **options(members)), LOOP)
+        creations[members["id"]] = call
+        try:
+            return call.result().id
+        finally:
+            del creations[members["id"]]
     return client.create(members["queue"], members["payload"], **options(members)).id
 
 
@@ -272,6 +283,10 @@ def run(members: dict[str, Any]) -> dict[str, object]:
                 return {"task": create(client, members)}
         case "create":
             return {"task": create(client_for(members.get("timeoutMs")), members)}
+        case "abort":
+            if call := creations.get(members["call"]):
+                call.cancel()
+            return {"ok": IS_ASYNC}  # A thread cannot be cancelled.
         case "createTyped":
             with closing(Codeq()) as client:
                 clean = client.task(members["queue"])(VERSIONS[members["version"]])
@@ -314,8 +329,12 @@ def answer(members: dict[str, Any]) -> None:
         reply = run(members)
     except Error as error:
         reply = {"code": error.code, "definite": error.definite, "error": str(error)}
+    except CancelledError:
+        reply = {"code": "aborted", "definite": False, "error": "the call is cancelled"}
     write(id=members["id"], **reply)
 
 
+if IS_ASYNC:
+    threading.Thread(target=LOOP.run_forever, daemon=True).start()
 for line in sys.stdin:
     threading.Thread(target=answer, args=[json.loads(line)], daemon=True).start()

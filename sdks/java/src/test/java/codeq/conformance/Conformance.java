@@ -36,6 +36,8 @@ public final class Conformance {
     private final PrintStream output = new PrintStream(System.out, true, StandardCharsets.UTF_8);
     /** The workers that the runner has stopped. */
     private final Set<Worker> stopped = ConcurrentHashMap.newKeySet();
+    /** The threads of the running commands, by the id of the command. */
+    private final Map<Integer, Thread> running = new ConcurrentHashMap<>();
     private Worker worker;
 
     /** One line of the runner. */
@@ -43,7 +45,7 @@ public final class Conformance {
             int id, String command, String queue, List<String> queues, Json.Raw payload, List<Json.Raw> payloads, int priority, int delayMs,
             int maxAttempts, String key, int timeoutMs, String task, int slots, int leaseMs, Integer graceMs, int attemptTimeoutMs,
             String traceParent, String name, int intervalMs, int many, boolean fresh, String owner,
-            List<Command> schedules, int version, String keyMode, boolean countInterrupted) {}
+            List<Command> schedules, int version, String keyMode, boolean countInterrupted, int call) {}
 
     /** The payload of a task. */
     private record Act(
@@ -86,6 +88,7 @@ public final class Conformance {
 
     private Map<String, Object> answer(Command command, String text) {
         var reply = new HashMap<String, Object>();
+        running.put(command.id(), Thread.currentThread());
         try (var fresh = command.fresh() ? Codeq.connect() : null) {
             reply.putAll(reply(fresh == null ? codeq : fresh, command, text));
         } catch (CodeqException failure) {
@@ -93,6 +96,7 @@ public final class Conformance {
         } catch (Exception fault) {
             reply.putAll(Map.of("code", "unexpected", "definite", false, "error", fault.toString()));
         }
+        running.remove(command.id());
         reply.put("id", command.id());
         return reply;
     }
@@ -110,6 +114,13 @@ public final class Conformance {
                         .attemptTimeout(command.attemptTimeoutMs() == 0 ? null : Duration.ofMillis(command.attemptTimeoutMs()))
                         .key(command.key());
                 return Map.of("task", limited.inTrace(trace).create("debounce".equals(command.keyMode()) ? task.debounced() : task).id());
+            case "abort":
+                // The map is locked meanwhile, so the thread cannot have begun another command.
+                running.computeIfPresent(command.call(), (id, thread) -> {
+                    thread.interrupt();
+                    return thread;
+                });
+                return Map.of("ok", true);
             case "createTyped":
                 var options = Versions.JSON.read(text, Versions.type(command.version()));
                 return Map.of("task", limited.create(command.queue(), options).id());
