@@ -4,12 +4,13 @@ A key is `codeq-session:SESSION:SEQUENCE:FLOOR`. The floor is the lowest sequenc
 the server can forget the keys below it. A server that does not know sessions treats the text as an ordinary key.
 
 A copy of the process, such as one from a memory snapshot, continues the same session with the same process id. So a sequence
-is the count of the creation followed by random bits from the operating system.
+is the count of the creation followed by random bits, which are mixed with the clocks.
 """
 
 from __future__ import annotations
 
 import os
+import random
 import re
 import secrets
 import threading
@@ -21,6 +22,16 @@ KEY = re.compile(PREFIX + "([0-9a-f]{32}):([1-9][0-9]{0,15}):([1-9][0-9]{0,15})"
 RANDOM_BITS = 32
 COUNT_MAX = 1 << 20
 """The count after which requests get a new session. It leaves room for open ones: sequences must stay below 2**53."""
+
+_GENERATOR = random.Random()
+
+
+def _random_bits() -> int:
+    """Returns bits that differ between copies of a process, although a copy inherits the generator.
+
+    A call to the operating system would release the interpreter lock, which costs concurrent creations two thread switches each.
+    """
+    return hash((_GENERATOR.getrandbits(RANDOM_BITS), time.time_ns(), time.perf_counter_ns())) % (1 << RANDOM_BITS)
 
 
 class Session:
@@ -40,7 +51,7 @@ class Session:
 
     def issue(self) -> tuple[int, str]:
         """Returns the next count and its key."""
-        bits = secrets.randbits(RANDOM_BITS)
+        bits = _random_bits()
         with self._lock:
             count = self._last = self._last + 1
             if count >= COUNT_MAX:
