@@ -34,6 +34,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
+import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
@@ -138,7 +139,7 @@ final class JsonReader {
             return Optional.ofNullable(read(argument(arguments, 0)));
         } else if (first == 'n') {
             word("null");
-            return type.isPrimitive() ? zero(type) : null;
+            return RecordShape.defaultOf(type);
         } else if (type == Object.class) {
             return any(first);
         } else if (type == boolean.class || type == Boolean.class) {
@@ -198,23 +199,18 @@ final class JsonReader {
     private Object record(Class<?> type) {
         var shape = RecordShape.of(type);
         var components = shape.components();
-        var values = new Object[components.size()];
-        for (int number = 0; number < values.length; number++) {
-            var component = components.get(number).rawType();
-            values[number] = component.isPrimitive() ? zero(component) : component == Optional.class ? Optional.empty() : null;
-        }
+        var values = shape.defaults().clone();
         members(name -> {
-            for (int number = 0; number < values.length; number++) {
-                if (components.get(number).name().equals(name)) {
-                    try {
-                        values[number] = read(components.get(number).type());
-                    } catch (Mismatch mismatch) {
-                        throw mismatch.in(name);
-                    }
-                    return;
-                }
+            var number = shape.places().get(name);
+            if (number == null) {
+                skip();
+                return;
             }
-            skip();
+            try {
+                values[number] = read(components.get(number).type());
+            } catch (Mismatch mismatch) {
+                throw mismatch.in(name);
+            }
         });
         return shape.create(values);
     }
@@ -237,24 +233,26 @@ final class JsonReader {
     }
 
     /** Parses an object. {@code member} receives each name and parses the value. */
-    private void members(java.util.function.Consumer<String> member) {
-        open('{', "an object");
-        if (next() == '}') {
-            place++;
-        } else {
-            do {
-                if (next() != '"') {
-                    throw wrong("the name of a member");
-                }
-                var name = string();
-                if (next() != ':') {
-                    throw wrong("':'");
-                }
-                place++;
-                member.accept(name);
-            } while (another('}'));
+    private void members(Consumer<String> member) {
+        for (boolean hasMore = open('{', '}'); hasMore; hasMore = another('}')) {
+            expectName();
+            var name = string();
+            colon();
+            member.accept(name);
         }
-        depth--;
+    }
+
+    private void expectName() {
+        if (next() != '"') {
+            throw wrong("the name of a member");
+        }
+    }
+
+    private void colon() {
+        if (next() != ':') {
+            throw wrong("':'");
+        }
+        place++;
     }
 
     private List<Object> array(Type type) {
@@ -263,54 +261,54 @@ final class JsonReader {
             return null;
         }
         var items = new ArrayList<>();
-        open('[', "an array");
-        if (next() == ']') {
-            place++;
-        } else {
-            do {
-                items.add(read(type));
-            } while (another(']'));
+        for (boolean hasMore = open('[', ']'); hasMore; hasMore = another(']')) {
+            items.add(read(type));
         }
-        depth--;
         return items;
     }
 
-    /** Skips the next value. */
+    /** Checks and skips the next value. It allocates nothing, because each payload passes here. */
     void skip() {
         switch (next()) {
-            case '{' -> members(name -> skip());
-            case '[' -> {
-                open('[', "an array");
-                if (next() == ']') {
-                    place++;
-                } else {
-                    do {
-                        skip();
-                    } while (another(']'));
+            case '{' -> {
+                for (boolean hasMore = open('{', '}'); hasMore; hasMore = another('}')) {
+                    expectName();
+                    skipString();
+                    colon();
+                    skip();
                 }
-                depth--;
             }
-            case '"' -> string();
+            case '[' -> {
+                for (boolean hasMore = open('[', ']'); hasMore; hasMore = another(']')) {
+                    skip();
+                }
+            }
+            case '"' -> skipString();
             case 't' -> word("true");
             case 'f' -> word("false");
             case 'n' -> word("null");
-            default -> number();
+            default -> skipNumber();
         }
     }
 
-    private void open(char bracket, String what) {
+    /** Enters an object or an array. Returns whether it has an item, and leaves it otherwise. */
+    private boolean open(char bracket, char end) {
         if (next() != bracket) {
-            throw wrong(what);
+            throw wrong(bracket == '{' ? "an object" : "an array");
         }
         if (++depth > DEPTH_MAX) {
             throw new IllegalArgumentException("the JSON text is nested more than " + DEPTH_MAX + " levels deep");
         }
         place++;
+        return next() != end || another(end);
     }
 
+    /** Returns whether an object or an array has another item, and leaves it otherwise. */
     private boolean another(char end) {
         char found = next();
-        if (found != ',' && found != end) {
+        if (found == end) {
+            depth--;
+        } else if (found != ',') {
             throw wrong("',' or '" + end + "'");
         }
         place++;
@@ -338,6 +336,11 @@ final class JsonReader {
 
     private String number() {
         int start = place;
+        skipNumber();
+        return text.substring(start, place);
+    }
+
+    private void skipNumber() {
         if (letterIs('-')) {
             place++;
         }
@@ -358,7 +361,6 @@ final class JsonReader {
             }
             digits();
         }
-        return text.substring(start, place);
     }
 
     private boolean letterIs(char letter) {
@@ -381,19 +383,36 @@ final class JsonReader {
         }
         int start = ++place;
         StringBuilder unescaped = null;
-        for (; place < text.length(); place++) {
-            char letter = text.charAt(place);
-            if (letter == '"') {
-                var rest = text.substring(start, place++);
-                return unescaped == null ? rest : unescaped.append(rest).toString();
-            } else if (letter < ' ') {
-                throw wrong("an escaped control character");
-            } else if (letter == '\\') {
-                unescaped = unescaped == null ? new StringBuilder() : unescaped;
-                unescaped.append(text, start, place++).append(escaped());
-                start = place + 1;
+        while (findEscape()) {
+            unescaped = unescaped == null ? new StringBuilder() : unescaped;
+            unescaped.append(text, start, place++).append(escaped());
+            start = ++place;
+        }
+        var rest = text.substring(start, place++);
+        return unescaped == null ? rest : unescaped.append(rest).toString();
+    }
+
+    private void skipString() {
+        for (place++; findEscape(); place++) {
+            place++;
+            escaped();
+        }
+        place++;
+    }
+
+    /** Moves to the next backslash of a string, or to its closing quote. Returns whether it has found a backslash. */
+    private boolean findEscape() {
+        for (int at = place; at < text.length(); at++) {
+            char letter = text.charAt(at);
+            if (letter == '"' || letter == '\\' || letter < ' ') {
+                place = at;
+                if (letter < ' ') {
+                    throw wrong("an escaped control character");
+                }
+                return letter == '\\';
             }
         }
+        place = text.length();
         throw wrong("the end of the string");
     }
 
@@ -470,10 +489,6 @@ final class JsonReader {
             }
         }
         throw new IllegalArgumentException();
-    }
-
-    private static Object zero(Class<?> primitive) {
-        return Array.get(Array.newInstance(primitive, 1), 0);
     }
 
     private static Object toArray(List<Object> items, Class<?> type) {

@@ -5,6 +5,7 @@ import java.net.URI;
 import java.time.ZoneId;
 import java.time.temporal.TemporalAccessor;
 import java.time.temporal.TemporalAmount;
+import java.util.HexFormat;
 import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
@@ -22,8 +23,13 @@ final class JsonWriter {
     }
 
     void write(Object value) {
-        if (value == null || value instanceof Boolean) {
+        // The common types come first, because a test for an interface that fails is slow.
+        if (value == null || value instanceof Boolean || value instanceof Integer || value instanceof Long) {
             text.append(value);
+        } else if (value instanceof String plain) {
+            string(plain);
+        } else if (value instanceof Json.Raw raw) {
+            raw(raw.text());
         } else if (value instanceof CharSequence || value instanceof Character || value instanceof TemporalAccessor
                 || value instanceof TemporalAmount || value instanceof UUID || value instanceof URI || value instanceof ZoneId) {
             string(value.toString());
@@ -31,8 +37,6 @@ final class JsonWriter {
             string(constant.name());
         } else if (value instanceof Number) {
             number((Number) value);
-        } else if (value instanceof Json.Raw raw) {
-            raw(raw.text());
         } else if (value instanceof Optional<?> optional) {
             write(optional.orElse(null));
         } else {
@@ -113,21 +117,22 @@ final class JsonWriter {
 
     private void string(String value) {
         text.append('"');
+        int start = 0;
         for (int place = 0; place < value.length(); place++) {
             char letter = value.charAt(place);
             if (letter == '"' || letter == '\\') {
-                text.append('\\').append(letter);
+                text.append(value, start, place).append('\\');
+                start = place;
             } else if (letter < ' ') {
-                text.append(String.format("\\u%04x", (int) letter));
+                text.append(value, start, place).append("\\u").append(HexFormat.of().toHexDigits(letter));
+                start = place + 1;
             } else if (Character.isSurrogate(letter)) {
                 if (place + 1 == value.length() || !Character.isSurrogatePair(letter, value.charAt(place + 1))) {
                     throw new IllegalArgumentException("the text contains half of a surrogate pair at index " + place);
                 }
-                text.append(letter).append(value.charAt(++place));
-            } else {
-                text.append(letter);
+                place++;
             }
         }
-        text.append('"');
+        text.append(value.substring(start)).append('"');
     }
 }

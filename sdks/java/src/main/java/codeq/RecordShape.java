@@ -1,16 +1,25 @@
 package codeq;
 
 import java.lang.reflect.AccessibleObject;
+import java.lang.reflect.Array;
 import java.lang.reflect.Constructor;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.RecordComponent;
 import java.lang.reflect.Type;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 
-/** The components and the canonical constructor of a record class. */
-record RecordShape(Class<?> type, List<Component> components, Constructor<?> constructor) {
+/**
+ * The components and the canonical constructor of a record class.
+ *
+ * @param places the index of each component by its name
+ * @param defaults the values of the components for which a text has no member
+ */
+record RecordShape(Class<?> type, List<Component> components, Map<String, Integer> places, Object[] defaults, Constructor<?> constructor) {
     private static final ClassValue<RecordShape> SHAPES = new ClassValue<>() {
         @Override
         protected RecordShape computeValue(Class<?> type) {
@@ -19,7 +28,7 @@ record RecordShape(Class<?> type, List<Component> components, Constructor<?> con
     };
 
     /** A component of a record. */
-    record Component(String name, Type type, Class<?> rawType, Method accessor) {
+    record Component(String name, Type type, Method accessor) {
         Object get(Record owner) {
             try {
                 return accessor.invoke(owner);
@@ -33,6 +42,11 @@ record RecordShape(Class<?> type, List<Component> components, Constructor<?> con
 
     static RecordShape of(Class<?> type) {
         return SHAPES.get(type);
+    }
+
+    /** Returns the value of a type that stands for null or for an absent member. */
+    static Object defaultOf(Class<?> type) {
+        return type.isPrimitive() ? Array.get(Array.newInstance(type, 1), 0) : type == Optional.class ? Optional.empty() : null;
     }
 
     Object create(Object[] values) {
@@ -51,9 +65,13 @@ record RecordShape(Class<?> type, List<Component> components, Constructor<?> con
         try {
             var constructor = open(type, type.getDeclaredConstructor(types));
             var components = Arrays.stream(found)
-                    .map(each -> new Component(name(each), each.getGenericType(), each.getType(), open(type, each.getAccessor())))
+                    .map(each -> new Component(name(each), each.getGenericType(), open(type, each.getAccessor())))
                     .toList();
-            return new RecordShape(type, components, constructor);
+            var places = new HashMap<String, Integer>();
+            for (int place = 0; place < components.size(); place++) {
+                places.putIfAbsent(components.get(place).name(), place);
+            }
+            return new RecordShape(type, components, places, Arrays.stream(types).map(RecordShape::defaultOf).toArray(), constructor);
         } catch (NoSuchMethodException impossible) {
             throw new IllegalStateException(impossible);
         }
