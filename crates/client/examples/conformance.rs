@@ -4,9 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
+use std::sync::OnceLock;
 use std::time::{Duration, UNIX_EPOCH};
 
-use codeq_client::{BatchResult, Builder, Client, Error, Failure, Job, NewSchedule, NewTask, Paging, Stop, Task};
+use codeq_client::{
+    BatchResult, Builder, Client, Error, Failure, Job, NewSchedule, NewTask, Paging, Producer, Stop, Task,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -42,6 +45,8 @@ enum Request {
         timeout_ms: Option<u64>,
         #[serde(default)]
         fresh: bool,
+        #[serde(default)]
+        shared: bool,
     },
     CreateTyped {
         queue: String,
@@ -55,6 +60,9 @@ enum Request {
         queue: String,
         payloads: Vec<Value>,
         timeout_ms: Option<u64>,
+    },
+    Abort {
+        call: u64,
     },
     Await {
         task: String,
@@ -164,6 +172,12 @@ static WORKER: Mutex<Option<Worker>> = Mutex::const_new(None);
 /// The clients for commands with a time limit, by its milliseconds.
 static HASTY: Mutex<BTreeMap<u64, Client>> = Mutex::const_new(BTreeMap::new());
 
+/// Only the tasks of a producer share requests.
+static PRODUCER: OnceLock<Producer> = OnceLock::new();
+
+/// Aborts each running command, by its id.
+static ABORTS: Mutex<BTreeMap<u64, Sender<()>>> = Mutex::const_new(BTreeMap::new());
+
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::WARN).init();
@@ -179,10 +193,16 @@ async fn main() -> Result<(), Error> {
     });
     while let Some(Command { id, request }) = received.recv().await {
         let client = client.clone();
+        let (abort, aborted) = channel();
+        ABORTS.lock().await.insert(id, abort);
         tokio::spawn(async move {
-            let mut reply = run(&client, request).await.unwrap_or_else(
-                |error| json!({"code": error.code(), "definite": error.is_definite(), "error": error.to_string()}),
-            );
+            let mut reply = tokio::select! {
+                reply = run(&client, request) => reply.unwrap_or_else(
+                    |error| json!({"code": error.code(), "definite": error.is_definite(), "error": error.to_string()}),
+                ),
+                _ = aborted => json!({"code": "aborted", "definite": false}),
+            };
+            ABORTS.lock().await.remove(&id);
             reply["id"] = id.into();
             println!("{reply}");
         });
@@ -205,6 +225,7 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             trace_parent,
             timeout_ms,
             fresh,
+            shared,
         } => {
             let mut task = NewTask::new(&queue, &payload)?;
             if let Some(priority) = priority {
@@ -228,6 +249,10 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             if let Some(context) = &trace_parent {
                 task = task.trace_parent(context);
             }
+            if shared {
+                let ticket = PRODUCER.get_or_init(|| client.producer()).send(task).await;
+                return Ok(json!({"task": ticket.await?.task.id}));
+            }
             let client = if fresh { new_client(timeout_ms)? } else { within(client, timeout_ms).await? };
             Ok(json!({"task": client.create(task).await?.task.id}))
         }
@@ -247,6 +272,11 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
                 Err(error) => Err(error),
             });
             Ok(json!({"tasks": ids.collect::<Result<Vec<_>, _>>()?}))
+        }
+        Request::Abort { call } => {
+            // Dropping the sender wakes the task of the call.
+            ABORTS.lock().await.remove(&call);
+            Ok(json!({"ok": true}))
         }
         Request::Await { task, timeout_ms } => {
             let Some(ended) = client.ended(&task, Duration::from_millis(timeout_ms)).await? else {

@@ -48,7 +48,7 @@ class Calls:
 
         def play_round() -> bool:
             for index in range(len(self.numbers), len(self.numbers) + ROUND):
-                self.numbers.append(self.subject.send("create", queue=self._queue(index), payload={"call": index}))
+                self.numbers.append(self.subject.send("create", queue=self._queue(index), payload={"call": index}, shared=True))
             until(lambda: self.shared or all(map(self.subject.has_replied, self.numbers)), "the calls end")
             return bool(self.shared)
 
