@@ -64,6 +64,8 @@ export interface NewTask {
 /** A new task as a JSON object. */
 export interface Draft {
   readonly json: string;
+  /** The payload in `json`. */
+  readonly payloadJson: string;
   /** The field that gets a key of the client's session, if the task needs one. */
   readonly sessionField: "idempotencyKey" | "sessionKey" | undefined;
   readonly trace: Trace | undefined;
@@ -81,8 +83,9 @@ export function draft({ queue, payload, options }: NewTask, settings: JsonSettin
   }
   // Most tasks have no options, and their conversion is a noticeable part of a creation.
   const fields = Object.keys(options).length === 0 ? { command: queue } : { ...taskFields(options), command: queue, idempotencyKey };
-  const json = withPayload(fields, payload, settings);
-  return { json, sessionField: sessionFieldOf(idempotencyKey, options), trace: checkTrace(options.trace) };
+  const payloadJson = writePayload(payload, settings);
+  const json = withPayloadJson(fields, payloadJson);
+  return { json, payloadJson, sessionField: sessionFieldOf(idempotencyKey, options), trace: checkTrace(options.trace) };
 }
 
 function sessionFieldOf(idempotencyKey: string | undefined, { idempotencyMode }: CreateOptions): Draft["sessionField"] {
@@ -155,7 +158,10 @@ function retryFields(backoff: Backoff): object | undefined {
 
 /** Returns the JSON object that has `fields` and the member `payload`. */
 export function withPayload(fields: object, payload: unknown, settings: JsonSettings): string {
-  const json = payloadJson(payload, settings);
+  return withPayloadJson(fields, writePayload(payload, settings));
+}
+
+function withPayloadJson(fields: object, json: string): string {
   const bytes = Buffer.byteLength(json);
   if (bytes > PAYLOAD_BYTES_MAX) {
     const text = `the payload has ${bytes} bytes, no server accepts more than ${PAYLOAD_BYTES_MAX}`;
@@ -165,7 +171,7 @@ export function withPayload(fields: object, payload: unknown, settings: JsonSett
   return `${rest.slice(0, -1)}${rest === "{}" ? "" : ","}"payload":${json}}`;
 }
 
-function payloadJson(payload: unknown, settings: JsonSettings): string {
+function writePayload(payload: unknown, settings: JsonSettings): string {
   let cause: unknown;
   try {
     const json = stringify(payload ?? null, settings);
@@ -181,6 +187,9 @@ export function checkTrace(trace: Trace | undefined): Trace | undefined {
   if (trace === undefined || !/[^\x20-\x7e]/.test(trace.parent + (trace.state ?? ""))) return trace;
   throw new CodeqError("invalid_field", "the trace has a character that no header can contain", { field: "trace" });
 }
+
+/** Asks the server not to repeat payloads and results in its answer. Servers before 0.6 ignore it. */
+export const MINIMAL_ANSWER = { prefer: "return=minimal" };
 
 export function traceHeaders(trace: Trace | undefined): Record<string, string> | undefined {
   return trace && { traceparent: trace.parent, ...(trace.state ? { tracestate: trace.state } : {}) };

@@ -3,8 +3,9 @@ import { setImmediate } from "node:timers";
 
 import { type Calls, post, unanswered } from "./calls.js";
 import { clusterOf } from "./cluster.js";
-import { batchLength, type Draft, traceHeaders } from "./creation.js";
+import { batchLength, type Draft, MINIMAL_ANSWER, traceHeaders } from "./creation.js";
 import { CodeqError, type Problem } from "./errors.js";
+import { parse } from "./json.js";
 import { isFinal, itemPauseMs } from "./repeat.js";
 import type { SessionKey, Sessions } from "./session.js";
 import type { TaskRecord } from "./task.js";
@@ -69,7 +70,8 @@ export class Creator {
         void this.#sendOne(this.#begin(draft, done), retryMs);
         return;
       }
-      this.#queued.push({ json: draft.json, sessionField: draft.sessionField, trace: draft.trace, done });
+      const { json, payloadJson, sessionField, trace } = draft;
+      this.#queued.push({ json, payloadJson, sessionField, trace, done });
       if (this.#queued.length > 1) return;
       // A busy producer also gathers the tasks of other callbacks. For a single task, that wait only costs time.
       // A promise also runs under the fake timers of Jest, which stop `process.nextTick` and `queueMicrotask`.
@@ -139,7 +141,11 @@ export class Creator {
     return true;
   }
 
-  #end({ key, done }: Pending, creation: Creation): void {
+  #end({ draft, key, done }: Pending, creation: Creation): void {
+    // A task without a payload has the one that was sent. The caller may have changed its own object since.
+    if ("task" in creation && creation.task.payload === undefined) {
+      creation.task.payload = parse(draft.payloadJson, this.#calls.settings.hasBigints);
+    }
     this.#open -= 1;
     if (key) this.#sessions.end(key, "task" in creation || creation.error.definite);
     done(creation);
@@ -147,7 +153,7 @@ export class Creator {
 
   async #sendOne(pending: Pending, retryMs?: number): Promise<void> {
     try {
-      const call = post("/v1/codeq/tasks", keyedJson(pending), { headers: traceHeaders(pending.draft.trace), retryMs });
+      const call = post("/v1/codeq/tasks", keyedJson(pending), { headers: headersOf(pending), retryMs });
       const { body, isReplayed } = await this.#calls.call<TaskRecord>(call);
       this.#end(pending, { task: body, isReplayed });
     } catch (error) {
@@ -177,7 +183,7 @@ export class Creator {
     let items: readonly Item[];
     try {
       const body = `{"tasks":[${batch.map(keyedJson).join(",")}]}`;
-      const call = post("/v1/codeq/tasks/batch", body, { headers: traceHeaders(batch[0]?.draft.trace), retryMs });
+      const call = post("/v1/codeq/tasks/batch", body, { headers: headersOf(batch[0]!), retryMs });
       const called = await this.#calls.call<{ results: Item[]; warnings?: Warning[] }>(call);
       for (const pending of batch) pending.isMaybeDone ||= called.isMaybeDone;
       items = called.body.results;
@@ -210,6 +216,10 @@ export class Creator {
     }
     return renewed.length > 0 ? this.#request(renewed, retryMs, deferred) : undefined;
   }
+}
+
+function headersOf({ draft: { trace } }: Pending): Record<string, string> {
+  return trace ? { ...MINIMAL_ANSWER, ...traceHeaders(trace) } : MINIMAL_ANSWER;
 }
 
 function keyedJson({ draft: { json, sessionField }, key }: Pending): string {

@@ -3,7 +3,7 @@ import { setImmediate } from "node:timers";
 import { isDeepStrictEqual } from "node:util";
 
 import { type Calls, post } from "../calls.js";
-import { batchLength } from "../creation.js";
+import { batchLength, MINIMAL_ANSWER } from "../creation.js";
 import { CodeqError, type ErrorDetails, type Problem } from "../errors.js";
 import { parse } from "../json.js";
 import { isFinal, itemPauseMs, lacksCapacity } from "../repeat.js";
@@ -107,7 +107,8 @@ export class Reports {
     let failure: CodeqError | undefined;
     try {
       const body = `{"results":[${batch.map((report) => report.json).join(",")}]}`;
-      const call = post("/v1/codeq/tasks/batch/results", body, { retryMs: RETRY_MS, isPatient: true, endsWithoutCapacity: true });
+      const options = { headers: MINIMAL_ANSWER, retryMs: RETRY_MS, isPatient: true, endsWithoutCapacity: true };
+      const call = post("/v1/codeq/tasks/batch/results", body, options);
       const called = await this.#calls.call<{ results: Item[] }>(call);
       items = called.body.results;
       isMaybeDone = called.isMaybeDone;
