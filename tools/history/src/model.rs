@@ -1,12 +1,13 @@
 //! The reference model. It applies the operations of one shard's log according to the documented rules and returns the
 //! expected answers.
 //!
-//! It is written from the documents (docs/use/tasks.md, docs/guarantees.md, docs/internals/entries.md), not from the
-//! server's code. It uses plain maps, processes one task after the other and stores nothing on disk. Two indexes, of
-//! ready and of due tasks, make it fast enough for a log of a million operations.
+//! Its rules for tasks are written from the documents (docs/use/tasks.md, docs/guarantees.md,
+//! docs/internals/entries.md). It uses plain maps, processes one task after the other and stores nothing on disk. Two
+//! indexes, of ready and of due tasks, make it fast enough for a log of a million operations.
 //!
-//! The keys of tasks depend on the order in which batches act, which the documents leave open. The model takes that
-//! order from the server.
+//! Its rules for batches are not independent. The order in which batches act, the rules of reruns and the recognition
+//! of children follow the server's code. There, the model finds errors of indexes, steps and restarts, but not a rule
+//! that is wrong in both.
 //!
 //! The model knows only the attempt and the entry of a token. It learns the secret part from the first answer that
 //! contains it ([`Model::learn`]).
