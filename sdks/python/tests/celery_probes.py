@@ -189,6 +189,14 @@ def retry_and_stop(self: Task, how: str, _padding: str = "") -> int:
 app.task(name="retry_and_stop_late", bind=True, acks_late=True, reject_on_worker_lost=True)(retry_and_stop.run.__func__)
 
 
+@app.task(name="retry_when_released", bind=True)
+def retry_when_released(self: Task, name: str, **options: Any) -> None:
+    if not self.request.retries:
+        until_released(name)
+        raise self.retry(countdown=0, **options)
+    record(f"{name}:retry")
+
+
 @app.task(name="retry_and_fail", bind=True)
 def retry_and_fail(self: Task) -> None:
     if not self.request.retries:

@@ -70,6 +70,19 @@ def test_a_retry_that_is_a_new_task_leaves_no_failed_one(site: Site) -> None:
         until(lambda: states(site, result) == ["COMPLETED"] * 2, "both tasks are completed")  # noqa: B023 - it runs at once
 
 
+@pytest.mark.parametrize("option", ["queue", "throw"])
+def test_a_retry_as_a_new_task_does_not_escape_a_cancellation(server: Server, tmp_path: Path, option: str) -> None:
+    site = Site([server], tmp_path)
+    result = site.celery.send_task("retry_when_released", ["first"], {option: option == "queue" and f"{site.queue}.other"})
+    with site.worker("--concurrency=1"):
+        until(site.runs, "the function runs")
+        site.codeq.cancel(site.tasks(result)[0].id)
+        site.release()
+        with pytest.raises(TaskRevokedError):
+            result.get(LONGEST)
+    assert (states(site, result), site.runs()) == (["CANCELLED"], ["first"])
+
+
 def test_a_retry_that_the_server_refuses_fails_its_call(site: Site) -> None:
     result = site.celery.send_task("again", [1], {"countdown": 10**9})
     with pytest.raises(WorkerLostError, match="cannot retry"):

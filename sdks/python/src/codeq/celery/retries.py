@@ -5,6 +5,8 @@ is stored, and then ends the attempt with the message as the new payload. A retr
 
 Meanwhile the saved state of the task has a copy. If the function never ends, the main process of its worker, or else the next
 worker, creates a task from that copy. An idempotency key ensures that a retry becomes at most one new task.
+
+With `throw=False`, the function means to continue beside its retry. That retry is a new task at once, as with other brokers.
 """
 
 from __future__ import annotations
@@ -61,9 +63,14 @@ class Sent:
     has_ended: bool = False
     """Whether the lease has ended. Otherwise the retry is a new task, unless it has an `error`."""
     error: str = ""
+    is_cancelled: bool = False
+    """Whether the task was asked to stop, so that there is no retry."""
 
     def report(self, task: Task) -> Report:
         """Returns the outcome of a task whose lease has not ended."""
+        if self.is_cancelled:
+            # The server cancels such a task instead of retrying it.
+            return Report(task, error="the retry was cancelled", retry=True)
         if self.error:
             return Report(task, error=f"{BY_WORKER}cannot retry the task: {self.error}")
         return Report(task, result=dump({"retried": "as a new task"}))
@@ -79,10 +86,14 @@ def keep(task: NewTask, headers: dict[str, Any], transport: Transport) -> bool:
         return False
     task.options["key"] = uuid4().hex
     pending = Pending(task, is_same_call and task.queue == request.properties.get(QUEUE), lease, transport)
-    if _save(pending, request.properties[ATTEMPT][0]):
-        setattr(request, KEPT, pending)
+    attempt = request.properties[ATTEMPT][0]
+    if retry.get("throw", True):
+        may_wait = _save(pending, {"attempt": attempt, **_copy_of(task)})
+        setattr(request, KEPT, pending if may_wait else _send(pending, retry.get("ret"), traceback.format_exc()))
     else:
-        setattr(request, KEPT, _send(pending, retry.get("ret") if retry.get("throw") else None, traceback.format_exc()))
+        setattr(request, KEPT, sent := _send(pending, None, ""))
+        if sent == Sent():
+            _save(pending, {"attempt": attempt})
     return True
 
 
@@ -117,25 +128,32 @@ def send_saved(task: Task, transport: Transport, client: Codeq) -> Sent | None:
 
 
 def send_left(task: Task, transport: Transport) -> Sent | None:
-    """Sends the retry that a lost worker has saved in the claimed `task`, if there is one. After a redrive, there is none."""
+    """Sends the retry that a lost worker has saved in the claimed `task`, if there is one."""
     copy = task.error == "LEASE_EXPIRED" and (task.saved_state or {}).get(SAVED)
     return _send_copy(copy, task, transport) if copy else None
 
 
+def _copy_of(task: NewTask) -> dict[str, object]:
+    options = dict(task.options)
+    run_at = options.pop("run_at", None)
+    time = run_at.isoformat() if isinstance(run_at, datetime) else None
+    return {"queue": task.queue, "payload": task.payload, "options": options, "runAt": time}
+
+
 def _send_copy(copy: dict[str, Any], claimed: Task, transport: Transport) -> Sent:
+    """A copy without a payload says that the retry is a task already."""
+    if "payload" not in copy:
+        return Sent()
     options = copy["options"] | {"run_at": copy["runAt"] and read_time(copy["runAt"])}
     task = NewTask(copy["queue"], copy["payload"], **options)
     return _send(Pending(task, False, f"{claimed.id} {claimed.lease_token}", transport), None, "")
 
 
-def _save(retry: Pending, attempt: int) -> bool:
+def _save(retry: Pending, copy: dict[str, object]) -> bool:
     """Returns whether the retry may wait. It can be too large for the saved state, and the server can be full."""
-    (task_id, token), options, client = retry.lease.split(), dict(retry.task.options), retry.transport.worker
-    run_at = options.pop("run_at", None)
-    copy = {"attempt": attempt, "queue": retry.task.queue, "payload": retry.task.payload, "options": options}
-    text = dump(copy | {"runAt": run_at.isoformat() if isinstance(run_at, datetime) else None})
+    (task_id, token), client = retry.lease.split(), retry.transport.worker
     try:
-        request = save_request(task_id, token, SAVED, text)._replace(final_codes=NO_CAPACITY)
+        request = save_request(task_id, token, SAVED, dump(copy))._replace(final_codes=NO_CAPACITY)
         client._transport.drive(client._calls.call(request))
     except Error as error:
         return error.code in LEASE_LOST
@@ -146,11 +164,23 @@ def _send(retry: Pending, error: BaseException | None, stack: str) -> Sent:
     try:
         if error is not None and retry.is_same_call and _resubmit(retry, error, stack):
             return Sent(has_ended=True)
+        if _is_cancelled(retry):
+            return Sent(is_cancelled=True)
         retry.transport.create_successor(retry.task, retry.lease)
     except Exception as failure:
         log.error("cannot retry task %s: %s", retry.lease.split()[0], failure)
         return Sent(error=printable(failure))
     return Sent()
+
+
+def _is_cancelled(retry: Pending) -> bool:
+    """Returns whether the task of a retry was asked to stop. A new task would escape that."""
+    try:
+        task = read(retry.transport.repeating_producer, retry.lease.split()[0])
+    except Error as error:
+        log.warning("cannot find out whether task %s was cancelled: %s", retry.lease.split()[0], error)
+        return False
+    return bool(task and task.cancel_requested)
 
 
 def _resubmit(retry: Pending, error: BaseException, stack: str) -> bool:
