@@ -55,7 +55,7 @@ def shapes() -> dict[str, set[str]]:
     del found["Change"], found["Usage"]  # The first keeps all members of an event, and the second is only a base class.
     found["HistoryEntry"] ^= {"instance", "actor"}  # The instance is a member of the actor.
     found["Task"] = {"id", "command", "state", "createdAt", "error", "lastError", *task._MEMBERS}
-    found["NewTask"] = {"command", "payload", *(member for member, _ in options.FIELDS.values())}
+    found["NewTask"] = {"command", "payload", "sessionKey", *(member for member, _ in options.FIELDS.values())}
     return found
 
 
