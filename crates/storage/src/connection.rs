@@ -1,6 +1,7 @@
 //! Opens and configures connections to SQLite files.
 
 use std::path::Path;
+use std::time::Duration;
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
@@ -23,6 +24,9 @@ pub(crate) fn open_for_writing(path: &Path) -> rusqlite::Result<Connection> {
 pub(crate) fn keep_plans(connection: &Connection) -> rusqlite::Result<()> {
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true).map(drop)
 }
+
+/// Maximum time to wait for a lock of another program.
+pub const BUSY_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

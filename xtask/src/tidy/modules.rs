@@ -27,31 +27,6 @@ struct KnownCycle {
 
 const KNOWN_CYCLES: &[KnownCycle] = &[
     KnownCycle {
-        within: "crates/storage",
-        modules: &[
-            "checkpoint",
-            "checkpoint::memory",
-            "checkpoint::snapshot",
-            "checkpoint::sqlite",
-            "checkpoint::sqlite::edits",
-            "checkpoint::sqlite::image",
-            "checkpoint::sqlite::in_place",
-            "checkpoint::sqlite::indexes",
-            "checkpoint::sqlite::look",
-            "checkpoint::sqlite::lookup",
-            "checkpoint::sqlite::pin",
-            "checkpoint::sqlite::reclaim",
-            "checkpoint::sqlite::runs",
-            "checkpoint::sqlite::salvage",
-            "checkpoint::sqlite::scan",
-            "checkpoint::sqlite::scrub",
-            "checkpoint::sqlite::snapshot",
-            "checkpoint::sqlite::verify",
-        ],
-        because: "a staged snapshot is an enum of both kinds of checkpoints, which install it, and the parts of the \
-                  SQLite checkpoint share the row format and the connection of their parent",
-    },
-    KnownCycle {
         within: "tools/sim",
         modules: &["clients::state", "process", "request", "world"],
         because: "an event is a function of the world, and clients, processes and requests store the events that they \

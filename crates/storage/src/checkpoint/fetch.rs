@@ -3,7 +3,7 @@
 use base::rows::{IndexRange, Row, RowLookup, RowVisitor, TableId, Unreadable};
 
 use crate::StorageError;
-use crate::checkpoint::RowReader;
+use crate::checkpoint::interface::RowReader;
 use crate::error::unreadable;
 
 impl dyn RowReader + '_ {

@@ -12,10 +12,10 @@ use base::rowstore::{RowStore, StoreLook};
 use base::{Index, Term};
 
 use crate::StorageError;
-use crate::checkpoint::snapshot::{Content, Source, Target};
-use crate::checkpoint::{
-    Checkpoint, Counted, Incoming, Meta, Outgoing, Pinned, RowReader, ScrubCursor, Scrubbed, Snapshot, Snapshots,
-    Staged, StoredRow,
+use crate::checkpoint::interface::{Checkpoint, RowReader, StoredRow};
+use crate::checkpoint::meta::{Counted, Meta};
+use crate::checkpoint::snapshot::{
+    Content, Incoming, Outgoing, Pinned, ScrubCursor, Scrubbed, Snapshot, Snapshots, Source, Staged, Target,
 };
 
 /// The rows of a shard, in memory. Clones share the same checkpoint.

@@ -6,15 +6,14 @@
 
 use std::path::Path;
 
-use sha2::{Digest, Sha256};
-
 use base::codec::Malformed;
 use base::rows::{Changes, Row, RowLookup, RowSource, TableId, Unreadable};
 use base::rowstore::RowStore;
+use sha2::{Digest, Sha256};
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::StagedFile;
-use crate::checkpoint::{Counted, Meta};
+use crate::checkpoint::meta::{Counted, Meta};
+use crate::checkpoint::sqlite::staged::StagedFile;
 
 /// Identifies a snapshot. Equal values mean equal bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]

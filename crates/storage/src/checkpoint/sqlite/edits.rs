@@ -9,7 +9,7 @@ use std::path::Path;
 use rusqlite::Connection;
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::error;
+use crate::checkpoint::sqlite::open::error;
 
 /// Creates the missing triggers.
 pub(super) fn watch(connection: &Connection) -> rusqlite::Result<()> {

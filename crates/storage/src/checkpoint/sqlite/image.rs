@@ -15,13 +15,16 @@ use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 
 use crate::StorageError;
-use crate::checkpoint::Counted;
+use crate::checkpoint::meta::Counted;
 use crate::checkpoint::snapshot::Source;
+use crate::checkpoint::sqlite::checksums::{Condition, encode, wrong_checksum};
 use crate::checkpoint::sqlite::look::counts;
+use crate::checkpoint::sqlite::names::{index_name, name};
+use crate::checkpoint::sqlite::open::{NEVER_POISONED, error};
 use crate::checkpoint::sqlite::pages::{Kind, PAGE, Pages, Record, Sink, Tree, first_page};
 use crate::checkpoint::sqlite::pin::Pin;
+use crate::checkpoint::sqlite::terms;
 use crate::checkpoint::sqlite::verify::verify_structure;
-use crate::checkpoint::sqlite::{Condition, NEVER_POISONED, encode, error, index_name, name, terms, wrong_checksum};
 
 /// Bytes that the thread of a pass hands to the reader at once.
 const CHUNK: usize = 32 * PAGE;

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use base::rows::{Index as RowIndex, Schema, TableId};
+use base::rows::{Schema, TableId};
 use rusqlite::Connection;
 
-use crate::checkpoint::sqlite::{NEVER_POISONED, SqliteCheckpoint, install, name, terms};
+use crate::checkpoint::sqlite::names::{index_name, name};
+use crate::checkpoint::sqlite::open::NEVER_POISONED;
+use crate::checkpoint::sqlite::state::SqliteCheckpoint;
+use crate::checkpoint::sqlite::{install, terms};
 
 /// Guards SQLite's folder for temporary files, which is one setting for the whole process.
 static TEMPORARY_FOLDER: Mutex<()> = Mutex::new(());
@@ -72,8 +75,4 @@ pub(super) fn make_indexes(
         let index = index_name(&table_name, index);
         connection.execute_batch(&format!("CREATE INDEX IF NOT EXISTS {index} ON {table_name} ({columns}){only}"))
     })
-}
-
-pub(super) fn index_name(table_name: &str, index: &RowIndex) -> String {
-    format!("{table_name}_by_{}", index.name)
 }

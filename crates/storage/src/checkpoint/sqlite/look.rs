@@ -15,26 +15,19 @@ use rusqlite::ffi::{Error as Failure, SQLITE_BUSY};
 use rusqlite::types::ValueRef;
 
 use crate::StorageError;
-use crate::checkpoint::Meta;
+use crate::checkpoint::meta::{Counted, Meta};
+use crate::checkpoint::sqlite::checksums::{checksum, without_run};
+use crate::checkpoint::sqlite::format::{check_tables, read_meta};
 use crate::checkpoint::sqlite::in_place::{InPlace, value_at};
+use crate::checkpoint::sqlite::names::name;
+use crate::checkpoint::sqlite::open::{error, open_read_only};
+use crate::checkpoint::sqlite::rows::{Rows, read_row};
 use crate::checkpoint::sqlite::verify::verify;
 use crate::checkpoint::sqlite::views::selects;
-use crate::checkpoint::sqlite::{
-    Rows, check_tables, checksum, error, name, open_read_only, read_meta, read_row, without_run,
-};
 use crate::connection::open_for_writing;
 
 /// Maximum number of rows that [`CheckpointFile::counts`] returns.
 const COUNTED_MAX: usize = 2_000;
-
-/// A count from the schema's view `counts`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Counted {
-    /// Names and values that the counted rows have in common.
-    pub of: Vec<(String, String)>,
-    /// Number of rows.
-    pub number: u64,
-}
 
 /// A checkpoint file of one shard, open for reading only.
 pub struct CheckpointFile {

@@ -9,9 +9,15 @@ use base::rows::{IndexRange, Row, RowLookup, RowSource, RowVisitor, Schema, Tabl
 use rusqlite::Connection;
 
 use crate::StorageError;
+use crate::checkpoint::sqlite::checksums::{Condition, encode, wrong_checksum};
+use crate::checkpoint::sqlite::edits;
+use crate::checkpoint::sqlite::format::first_format;
+use crate::checkpoint::sqlite::names::{index_name, name};
+use crate::checkpoint::sqlite::open::error;
+use crate::checkpoint::sqlite::rows::{Rows, fill_in};
 use crate::checkpoint::sqlite::runs::Filters;
-use crate::checkpoint::sqlite::scan::{Range, bind, seeks};
-use crate::checkpoint::sqlite::{Condition, Rows, edits, encode, error, fill_in, index_name, name, wrong_checksum};
+use crate::checkpoint::sqlite::seeks::{Range, seeks};
+use crate::checkpoint::sqlite::terms::bind;
 use crate::error::unreadable;
 
 impl Rows<'_> {
@@ -159,7 +165,7 @@ impl<C: Borrow<Connection>> RowSource for FileRows<C> {
     }
 
     fn first_format(&mut self) -> Option<u32> {
-        super::first_format(self.connection.borrow()).ok()
+        first_format(self.connection.borrow()).ok()
     }
 }
 

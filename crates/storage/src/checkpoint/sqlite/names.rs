@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use base::rows::{Schema, TableId};
+use base::rows::{Index, Schema, TableId};
 use rusqlite::Connection;
 
 /// Returns the table's name in the file, such as `live` or `completed_7`.
@@ -27,4 +27,8 @@ pub(super) fn existing(connection: &Connection, schema: &Schema) -> rusqlite::Re
         }
     };
     Ok(names.iter().filter_map(table).collect())
+}
+
+pub(super) fn index_name(table_name: &str, index: &Index) -> String {
+    format!("{table_name}_by_{}", index.name)
 }

@@ -12,7 +12,7 @@ use base::rows::{Schema, TableId};
 use rusqlite::{Connection, InterruptHandle};
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::NEVER_POISONED;
+use crate::checkpoint::sqlite::open::NEVER_POISONED;
 use crate::space::space;
 
 /// A pin is revoked when the free space has fallen to 1/`FREE_PART` of the free space at its start.

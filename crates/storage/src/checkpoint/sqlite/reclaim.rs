@@ -20,8 +20,12 @@ use base::{Millis, Mono};
 use rusqlite::Connection;
 
 use crate::StorageError;
-use crate::checkpoint::sqlite::{SqliteCheckpoint, caches, error, install};
-use crate::checkpoint::{BUSY_MAX, Reclaimed};
+use crate::checkpoint::interface::Reclaimed;
+use crate::checkpoint::sqlite::open::error;
+use crate::checkpoint::sqlite::state::SqliteCheckpoint;
+use crate::checkpoint::sqlite::usage::Usage;
+use crate::checkpoint::sqlite::{caches, install};
+use crate::connection::BUSY_MAX;
 use crate::space::space;
 
 /// Unused space that is not worth a step, in bytes.
@@ -32,53 +36,6 @@ const STEP_MAX: Duration = Duration::from_millis(20);
 
 /// Maximum size of the used pages of a file that is rewritten, in bytes. The rewrite holds them in memory.
 const REWRITE_BYTES_MAX: u64 = 4 << 20;
-
-/// How much of a file and of its log is in use. Free pages count from the bottom of their stack.
-#[derive(Default)]
-pub(super) struct Usage {
-    /// Start of the current period.
-    since: Option<Mono>,
-    /// Free pages that the current period has not touched.
-    untouched: u64,
-    /// Free pages that neither the previous nor the current period has touched.
-    idle: u64,
-    /// Free pages that were returned.
-    returned: u64,
-    /// Whether the last step has returned only a part of the idle pages.
-    is_unfinished: bool,
-    /// Highest number of pages in SQLite's log in the previous and in the current period.
-    log_pages: [u64; 2],
-    free_pages: u64,
-    /// The size of a page, if the file system has refused the last hole.
-    kept_page_bytes: u64,
-}
-
-impl Usage {
-    /// Notes the current number of free pages.
-    pub(super) fn on_free_pages(&mut self, count: u64) {
-        self.free_pages = count;
-        for pages in [&mut self.untouched, &mut self.idle, &mut self.returned] {
-            *pages = count.min(*pages);
-        }
-    }
-
-    pub(super) fn kept_bytes(&self) -> u64 {
-        self.free_pages * self.kept_page_bytes
-    }
-
-    /// Notes the number of pages in SQLite's log after a commit.
-    pub(super) fn on_commit(&mut self, log_pages: u64) {
-        self.log_pages[1] = self.log_pages[1].max(log_pages);
-    }
-
-    fn maybe_end_period(&mut self, now: Mono, period: Millis, free_pages: u64) {
-        if self.since.is_none_or(|since| now - since >= period) {
-            self.since = Some(now);
-            self.idle = std::mem::replace(&mut self.untouched, free_pages);
-            self.log_pages = [self.log_pages[1], 0];
-        }
-    }
-}
 
 /// Returns the value of a pragma that is a count.
 pub(super) fn number(connection: &Connection, pragma: &str) -> rusqlite::Result<u64> {

@@ -18,9 +18,9 @@ use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 use xorf::{BinaryFuse16, Filter};
 
-use crate::checkpoint::sqlite::scan::bind;
-use crate::checkpoint::sqlite::terms::{self, RUN, Seek};
-use crate::checkpoint::sqlite::{caches, index_name, name};
+use crate::checkpoint::sqlite::names::{index_name, name};
+use crate::checkpoint::sqlite::terms::{RUN, Seek, bind};
+use crate::checkpoint::sqlite::{caches, terms};
 
 /// The number of entries at which the next run begins.
 const RUN_ENTRIES: u64 = 1 << 17;

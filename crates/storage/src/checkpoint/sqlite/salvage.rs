@@ -6,10 +6,13 @@ use std::path::Path;
 use base::rows::{Schema, TableId};
 
 use crate::StorageError;
+use crate::checkpoint::sqlite::format::check_tables;
 use crate::checkpoint::sqlite::in_place::InPlace;
+use crate::checkpoint::sqlite::names::{index_name, name};
+use crate::checkpoint::sqlite::open::error;
 use crate::checkpoint::sqlite::row_counts::Via;
 use crate::checkpoint::sqlite::verify::{damaged_keys, verify_remaining};
-use crate::checkpoint::sqlite::{check_tables, edits, error, index_name, name, row_counts};
+use crate::checkpoint::sqlite::{edits, row_counts};
 use crate::connection::open_for_writing;
 
 /// A row that [`drop_damaged_rows`] has removed.

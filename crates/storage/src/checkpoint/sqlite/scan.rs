@@ -2,14 +2,18 @@
 
 use std::ops::ControlFlow;
 
-use base::rows::{Index, Projection, Row, RowView, RowWriter, Scan, TableId, Value};
-use rusqlite::{Connection, Statement};
+use base::rows::{Projection, Row, RowView, RowWriter, Scan, TableId, Value};
 
 use crate::StorageError;
+use crate::checkpoint::sqlite::checksums::value;
 use crate::checkpoint::sqlite::in_place::InPlace;
-use crate::checkpoint::sqlite::runs::Runs;
-use crate::checkpoint::sqlite::terms::Seek;
-use crate::checkpoint::sqlite::{SqliteReader, error, index_name, name, read_row, terms, value};
+use crate::checkpoint::sqlite::names::{index_name, name};
+use crate::checkpoint::sqlite::open::error;
+use crate::checkpoint::sqlite::reader::SqliteReader;
+use crate::checkpoint::sqlite::rows::read_row;
+use crate::checkpoint::sqlite::seeks::{Range, seeks};
+use crate::checkpoint::sqlite::terms;
+use crate::checkpoint::sqlite::terms::bind;
 
 impl RowView for SqliteReader {
     type Error = StorageError;
@@ -134,30 +138,6 @@ impl RowView for SqliteReader {
     }
 }
 
-/// The entries that begin with `group` and follow `after`. Without an index: the rows, by key.
-#[derive(Clone, Copy)]
-pub(super) struct Range<'a> {
-    pub(super) table: &'a str,
-    pub(super) index: Option<&'a Index>,
-    pub(super) group: &'a [Value<'a>],
-    pub(super) after: Option<(i64, i64)>,
-    pub(super) descending: bool,
-}
-
-/// Returns the seeks that yield the rows of a range. If its index has runs, `select` returns those to search.
-pub(super) fn seeks<'a>(
-    connection: &'a Connection,
-    Range { table, index, group, after, descending }: Range<'a>,
-    select: impl FnOnce(&Runs<'_>) -> rusqlite::Result<Vec<i64>>,
-) -> rusqlite::Result<Box<dyn Iterator<Item = rusqlite::Result<Seek<'a>>> + 'a>> {
-    if let Some(runs) = index.filter(|index| index.is_random()).map(|index| Runs::new(connection, table, index)) {
-        return Ok(Box::new(runs.seeks(select(&runs)?, group, after, descending)?));
-    }
-    let by = index.map(|index| format!("INDEXED BY {} ", index_name(table, index))).unwrap_or_default();
-    let seeks = terms::seeks(index, group, after, descending).into_iter();
-    Ok(Box::new(seeks.map(move |seek| Ok(Seek { clauses: format!("{by}{}", seek.clauses), ..seek }))))
-}
-
 fn values(row: Row<'_>) -> Vec<Value<'_>> {
     let mut reader = row.reader();
     let mut values = Vec::new();
@@ -165,17 +145,4 @@ fn values(row: Row<'_>) -> Vec<Value<'_>> {
         values.push(reader.value().expect("rows are written by RowWriter"));
     }
     values
-}
-
-/// Binds `values` to the parameters of a statement.
-pub(super) fn bind(statement: &mut Statement<'_>, values: &[Value<'_>]) -> rusqlite::Result<()> {
-    for (place, value) in (1_usize..).zip(values) {
-        match *value {
-            Value::Int(number) => statement.raw_bind_parameter(place, number)?,
-            Value::Text(text) => statement.raw_bind_parameter(place, text)?,
-            Value::Blob(blob) => statement.raw_bind_parameter(place, blob)?,
-            Value::Null | Value::Stored(_) => panic!("groups contain no null or stored values"),
-        }
-    }
-    Ok(())
 }

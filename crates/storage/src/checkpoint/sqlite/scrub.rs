@@ -10,12 +10,14 @@ use base::rows::{Index as RowIndex, Schema, TableId};
 use rusqlite::{Connection, OptionalExtension};
 
 use crate::StorageError;
+use crate::checkpoint::snapshot::{ScrubCursor, Scrubbed};
+use crate::checkpoint::sqlite::checksums::{Condition, encode, wrong_checksum};
+use crate::checkpoint::sqlite::format::{check_tables, read_meta};
+use crate::checkpoint::sqlite::names::{index_name, name};
+use crate::checkpoint::sqlite::open::{error, open_read_only};
 use crate::checkpoint::sqlite::row_counts::Via;
+use crate::checkpoint::sqlite::terms;
 use crate::checkpoint::sqlite::verify::{verify_count, verify_live_tasks};
-use crate::checkpoint::sqlite::{
-    Condition, check_tables, encode, error, index_name, name, open_read_only, read_meta, terms, wrong_checksum,
-};
-use crate::checkpoint::{ScrubCursor, Scrubbed};
 
 /// A step ends after this number of bytes of rows, or after [`STEP_ROWS_MAX`] rows.
 const STEP_BYTES_MAX: u64 = 1 << 20;

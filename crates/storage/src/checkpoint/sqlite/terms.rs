@@ -1,6 +1,7 @@
 //! The SQL for the terms of an index. SQLite uses an index only for a statement that repeats these expressions.
 
 use base::rows::{Excerpt, Index, IndexTerm, Value};
+use rusqlite::Statement;
 
 /// The [run](super::runs) of a row.
 pub(super) const RUN: &str = "checksum >> 32";
@@ -94,12 +95,24 @@ fn position(excerpt: Excerpt<'_>, of: &str) -> String {
     format!("instr({of}{}, '{}')", excerpt.column, excerpt.marker.replace('\'', "''"))
 }
 
+/// Binds `values` to the parameters of a statement.
+pub(super) fn bind(statement: &mut Statement<'_>, values: &[Value<'_>]) -> rusqlite::Result<()> {
+    for (place, value) in (1_usize..).zip(values) {
+        match *value {
+            Value::Int(number) => statement.raw_bind_parameter(place, number)?,
+            Value::Text(text) => statement.raw_bind_parameter(place, text)?,
+            Value::Blob(blob) => statement.raw_bind_parameter(place, blob)?,
+            Value::Null | Value::Stored(_) => panic!("groups contain no null or stored values"),
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use rusqlite::{Connection, StatementStatus};
 
     use super::*;
-    use crate::checkpoint::sqlite::scan::bind;
 
     /// Goal: a seek neither sorts nor passes over entries, also if many have the same order. Method: count the steps of
     /// SQLite's virtual machine up to the first row.

@@ -8,10 +8,11 @@ use std::path::Path;
 use rusqlite::{Connection, Error, ErrorCode, OptionalExtension};
 
 use crate::StorageError;
+use crate::checkpoint::sqlite::checksums::{Condition, encode, wrong_checksum};
+use crate::checkpoint::sqlite::format::read_meta;
+use crate::checkpoint::sqlite::open::{error, open_read_only};
 use crate::checkpoint::sqlite::row_counts::Via;
-use crate::checkpoint::sqlite::{
-    Condition, edits, encode, error, open_read_only, read_meta, row_counts, wrong_checksum,
-};
+use crate::checkpoint::sqlite::{edits, row_counts};
 
 /// Verifies the checkpoint file at `path`. The time depends on the file's size.
 ///

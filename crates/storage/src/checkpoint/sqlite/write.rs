@@ -3,9 +3,13 @@
 use base::rows::{Row, RowWriter, Schema, TableId, Value};
 use rusqlite::Statement;
 
-use super::in_place::{InPlace, value_at, with_value};
-use super::{Condition, SqliteCheckpoint, checksum, error, name, read_source, with_run};
 use crate::StorageError;
+use crate::checkpoint::sqlite::checksums::{Condition, checksum, with_run};
+use crate::checkpoint::sqlite::in_place::{InPlace, value_at, with_value};
+use crate::checkpoint::sqlite::names::name;
+use crate::checkpoint::sqlite::open::error;
+use crate::checkpoint::sqlite::rows::read_source;
+use crate::checkpoint::sqlite::state::SqliteCheckpoint;
 
 /// Number of rows in a statement, if there are that many. SQLite keeps its positions in the table and the indexes
 /// between them.

@@ -9,7 +9,8 @@ use base::rowstore::{RowStore, StoreLook};
 use base::{Index, Term};
 
 use super::*;
-use crate::checkpoint::sqlite::{CheckpointFile, SqliteCheckpoint, open_read_only, verify_file};
+use crate::checkpoint::sqlite::open::open_read_only;
+use crate::checkpoint::sqlite::{CheckpointFile, SqliteCheckpoint, verify_file};
 use crate::checkpoint::{Checkpoint, Meta, RowReader};
 
 const PLAIN: RowIndex = RowIndex { name: "name", group: &["name"], order: None, present: Some("name") };
