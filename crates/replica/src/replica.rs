@@ -13,7 +13,8 @@ use crate::digests::{Comparison, Digests};
 use crate::event::{AfterSync, Client, Effects, Event, Now, ShardStatus};
 use crate::fetch::FetchResult;
 use crate::members::{Members, encode_note};
-use crate::shard::{Halt, ReadRequest, Shard, Start};
+use crate::shard::requests::ReadRequest;
+use crate::shard::{Halt, Shard, Start};
 use crate::step::{Collected, Executor, Step, Work};
 use crate::time::{Agreement, WallClocks};
 
@@ -356,8 +357,8 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
 
     /// Returns whether the shard accepts more operations before the next [`Replica::poll`]. The driver keeps further
     /// requests in its queue.
-    pub fn has_room(&self, shard: ShardId) -> bool {
-        self.shards.get(&shard).is_none_or(|shard| shard.has_room())
+    pub fn has_capacity(&self, shard: ShardId) -> bool {
+        self.shards.get(&shard).is_none_or(|shard| shard.has_capacity())
     }
 
     /// Returns the status of all shards.

@@ -159,7 +159,7 @@ impl World {
             process.node.runner.on_event(now, replica::Event::Message { shard, message });
         }
         for (shard, requests) in &mut process.inbox.requests {
-            while process.node.runner.replica.has_room(*shard)
+            while process.node.runner.replica.has_capacity(*shard)
                 && let Some(event) = requests.pop_front()
             {
                 process.node.runner.on_event(now, event);

@@ -1,0 +1,60 @@
+//! The time of a shard: the wall time on which its voters agree, and the stamps of its entries.
+
+use base::Millis;
+use base::machine::StateMachine;
+
+use crate::event::{Client, Now};
+use crate::shard::Shard;
+use crate::stamp::Stamped;
+use crate::time::{Agreement, WallClocks};
+
+impl<S: StateMachine, C: Client> Shard<S, C> {
+    /// Follows the clocks of the voters.
+    pub(crate) fn agree(&mut self, now: Now, clocks: &WallClocks) {
+        let was_settled = self.agreement.is_settled();
+        let logged = self.applied_stamps.schedule + (now.mono - self.stamped(now).at);
+        self.agreement.update(now, self.config.id, &self.members.configuration.voters, clocks, logged);
+        let agreed = self.agreed(now);
+        self.outages.weigh(now, self.agreement);
+        if let Some(stamper) = self.stamper.as_mut().filter(|_| self.agreement.is_settled()) {
+            // Otherwise the term began with the time of a majority that included a slow clock.
+            stamper.step_forward(agreed, |lag| if was_settled { self.outages.step(lag) } else { lag });
+        }
+    }
+
+    pub(crate) fn agreement(&self) -> Agreement {
+        self.agreement
+    }
+
+    /// Returns `now` with the wall time on which the voters agree. A leader stamps nothing before it knows that time.
+    pub(super) fn agreed(&self, now: Now) -> Now {
+        Now { wall: self.agreement.time(now).unwrap_or_default(), ..now }
+    }
+
+    /// Returns how far the schedule clock is ahead of the agreed time in milliseconds, if this node leads.
+    pub(crate) fn schedule_ahead(&mut self, now: Now) -> Option<i64> {
+        let agreed = self.agreed(now);
+        let schedule = self.stamper.as_mut()?.stamp(agreed).schedule.max(self.applied_stamps.schedule);
+        Some(schedule.0 as i64 - agreed.wall.0 as i64)
+    }
+
+    pub(super) fn may_stamp(&self) -> bool {
+        self.stamper.is_some() && !self.is_committing_restore() && !self.outages.is_in_doubt
+    }
+
+    /// Returns the steps of this leader's schedule clock that no entry has yet.
+    pub(super) fn stepped(&self) -> Millis {
+        self.stamper.map_or(Millis(0), |stamper| stamper.stepped)
+    }
+
+    /// Adopts the clocks of the state, after an entry or a snapshot has advanced it.
+    pub(super) fn follow_stamps(&mut self, now: Now) {
+        let next = self.loaded().stamps();
+        self.stamped = Some(self.stamped(now).then(self.applied_stamps, next, self.applied_term, self.agreed(now)));
+        self.applied_stamps = next;
+    }
+
+    pub(super) fn stamped(&self, now: Now) -> Stamped {
+        self.stamped.unwrap_or(Stamped::found(now.mono))
+    }
+}
