@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use base::{ScheduleTime, ShardId};
 
+use crate::features::batches::duplicates::fingerprint::Recognised;
+use crate::features::batches::duplicates::index::ChildIndex;
 use crate::features::batches::header::Header;
-use crate::features::batches::known::Known;
 use crate::features::batches::names::{Names, Scope};
-use crate::features::batches::part::{HeldResult, Part, PartSums, Recognised, Stage};
+use crate::features::batches::part::{HeldResult, Part, PartSums, Stage};
 use crate::features::batches::usage::Usage;
 use crate::format::create::{encoded_creation, plain_creation};
 use crate::types::batches::{AddTasks, BatchState, IfFailed, Report, RoomLimit, Standing};
@@ -22,12 +23,12 @@ pub(super) struct Batch {
     parts: Vec<Part>,
     // The following fields result from the parts.
     names: Names,
-    known: Known,
+    child_index: ChildIndex,
     /// Pairs of a task and a part that it has added.
     children: BTreeSet<(u32, u32)>,
     /// The names of the queues, which the parts share.
     commands: BTreeSet<Arc<str>>,
-    /// The number of tasks that wait for room, by queue and limit.
+    /// The number of tasks that wait for capacity, by queue and limit.
     holds: BTreeMap<(Arc<str>, RoomLimit), u64>,
     /// The digests of the requests that have added parts, by their keys.
     requests: BTreeMap<[u8; 16], [u8; 16]>,
@@ -68,7 +69,7 @@ impl Batch {
             header,
             parts: Vec::new(),
             names: Names::default(),
-            known: Known::default(),
+            child_index: ChildIndex::default(),
             children: BTreeSet::new(),
             commands: BTreeSet::new(),
             holds: BTreeMap::new(),
@@ -121,28 +122,28 @@ impl Batch {
 
     /// Returns the part whose identity has this key, by its number.
     pub(super) fn recognise(&self, key: &[u8; 16]) -> Option<(u32, Recognised)> {
-        let number = self.known.with_key(key)?;
+        let number = self.child_index.with_key(key)?;
         Some((number, *self.part(number).tracking.recognised.as_deref()?))
     }
 
     /// Returns for each identity in a request the part that stands for it. `None`: the task is new.
     pub(super) fn find_children(&self, request: &AddTasks<'_>) -> Vec<Option<u32>> {
-        self.known.find(request, &self.parts, self.has_recorded(request))
+        self.child_index.find(request, &self.parts, self.has_recorded(request))
     }
 
     pub(super) fn has_recorded(&self, request: &AddTasks<'_>) -> bool {
         self.request(&request.key) == Some(&request.body)
     }
 
-    pub(super) fn known(&self) -> &Known {
-        &self.known
+    pub(super) fn child_index(&self) -> &ChildIndex {
+        &self.child_index
     }
 
     /// Records who has asked for a part, and with which content.
     pub(super) fn set_recognised(&mut self, number: u32, recognised: Recognised) {
-        self.known.remove_claim(number, &self.parts[number as usize]);
+        self.child_index.remove(number, &self.parts[number as usize]);
         self.change(number, |part| part.tracking.recognised = Some(Box::new(recognised)));
-        self.known.insert(number, &self.parts[number as usize]);
+        self.child_index.insert(number, &self.parts[number as usize]);
     }
 
     /// Returns the number of tasks and child batches, without callback tasks.
@@ -208,11 +209,6 @@ impl Batch {
         matches!(self.state(), BatchState::Succeeded | BatchState::Cancelled)
     }
 
-    /// Whether the rules of version 0.4 close the batch: no task waits, and none can be redriven.
-    pub(super) fn can_close(&self) -> bool {
-        self.header.is_sealed && self.is_idle() && self.sums.counts.waiting == 0 && self.sums.redrivable == 0
-    }
-
     /// Returns the digest of the request with this key, if that has taken effect.
     pub(super) fn request(&self, key: &[u8; 16]) -> Option<&[u8; 16]> {
         let in_header = self.header.requests.iter().find(|(known, _)| known == key).map(|(_, body)| body);
@@ -260,7 +256,7 @@ impl Batch {
     /// that had the same id.
     pub(super) fn expects(&self, report: &Report) -> bool {
         self.parts.get(report.number as usize).is_some_and(|part| match part.stage {
-            _ if part.tracking.run != report.run || part.is_uncounted() => false,
+            _ if part.tracking.run.0 != report.run || part.is_uncounted() => false,
             Stage::Started | Stage::Held(..) => true,
             _ if part.has_completed() => false,
             _ => part.task() == report.task && (part.task().is_some() || part.child().is_some()),
@@ -278,16 +274,6 @@ impl Batch {
         let parent = self.parts.get(number as usize).and_then(|part| part.tracking.parent);
         let can_grow = !self.header.is_sealed || parent.is_some_and(|parent| !self.part(parent.number).has_completed());
         can_grow || !self.after_all.is_empty() || !self.callbacks.is_empty()
-    }
-
-    /// Moves the results out of memory. `store` receives those that are needed, with the numbers of their tasks.
-    pub(super) fn store_results(&mut self, mut store: impl FnMut(u32, &[u8]) -> StoredResult) {
-        for number in 0..self.parts.len() as u32 {
-            if let Stage::Ended { task, state, result: Some(HeldResult::Inline(result)) } = &self.part(number).stage {
-                let result = self.needs_result(number).then(|| HeldResult::Stored(store(number, result)));
-                self.enter(number, Stage::Ended { task: *task, state: *state, result });
-            }
-        }
     }
 
     /// Converts the tasks of a request that the batch lacks. Each can depend on its tasks and on those before it.
@@ -338,7 +324,7 @@ impl Batch {
     pub(super) fn restore(&mut self, mut part: Part) {
         let number = self.parts.len() as u32;
         self.names.insert(number, &part);
-        self.known.insert(number, &part);
+        self.child_index.insert(number, &part);
         self.children.extend(part.tracking.parent.map(|parent| (parent.number, number)));
         part.tracking.command = shared(&mut self.commands, &part.tracking.command);
         if let Some(hold) = part.hold() {

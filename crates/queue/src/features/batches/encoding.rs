@@ -7,8 +7,10 @@ use base::codec::{Malformed, Reader, Write};
 use base::{Index, ScheduleTime, ShardId};
 
 use crate::features::batches::batch::Batch;
+use crate::features::batches::counters::{Basis, Horizon, Revision, Revocations, Run};
+use crate::features::batches::duplicates::fingerprint::{Asker, Context, Recognised};
 use crate::features::batches::header::{Details, Header, Paging};
-use crate::features::batches::part::{Asker, Context, HeldResult, Origin, Part, Recognised, Request, Stage, Tracking};
+use crate::features::batches::part::{HeldResult, Origin, Part, Request, Stage, Tracking};
 use crate::format::batches::{
     MORE, has_marker, if_failed, list, maybe_batch, maybe_id, maybe_number, maybe_run, named, put_flag,
     put_maybe_batch, put_maybe_id, put_maybe_run, put_result, put_revision, result, revision, room_limit,
@@ -55,13 +57,13 @@ impl Tracking {
             }
         }
         bytes.put_u8(self.standing as u8);
-        for number in [self.run, self.revocations, self.basis, self.horizon] {
+        for number in [self.run.0, self.revocations.0, self.basis.0, self.horizon.0] {
             bytes.put_varint(number.into());
         }
         bytes.put_varint(self.started_at.0);
         bytes.put_varint(self.ended_at.0);
         put_result(definition, bytes);
-        put_revision(self.revision, bytes);
+        put_revision(self.revision.0, bytes);
     }
 
     /// Decodes the fields of part `number`.
@@ -81,14 +83,14 @@ impl Tracking {
                 false => None,
             },
             standing: *Standing::ALL.get(usize::from(r.u8()?)).ok_or(Malformed)?,
-            run: r.narrow()?,
-            revocations: r.narrow()?,
-            basis: r.narrow()?,
-            horizon: r.narrow()?,
+            run: Run(r.narrow()?),
+            revocations: Revocations(r.narrow()?),
+            basis: Basis(r.narrow()?),
+            horizon: Horizon(r.narrow()?),
             started_at: ScheduleTime(r.varint()?),
             ended_at: ScheduleTime(r.varint()?),
             definition: result(r)?,
-            revision: revision(r)?,
+            revision: Revision(revision(r)?),
         };
         tracking.definition.as_deref().map(decode_creation).transpose()?;
         if tracking.parent.is_some_and(|parent| parent.number >= number) { Err(Malformed) } else { Ok(tracking) }
@@ -257,7 +259,7 @@ impl Details {
         bytes.put_option(cancelling.map(u64::from));
         if self.is_current {
             bytes.put_u8(MORE);
-            bytes.put_varint(self.run.into());
+            bytes.put_varint(self.run.0.into());
             put_flag(self.waives_callbacks, bytes);
             bytes.put_option(self.ended_at.map(|time| time.0));
             put_maybe_id(self.added_by.as_ref(), bytes);
@@ -281,7 +283,7 @@ impl Details {
             ..Details::default()
         };
         if details.is_current {
-            details.run = r.narrow()?;
+            details.run = Run(r.narrow()?);
             details.waives_callbacks = flag(r)?;
             details.ended_at = r.option()?.map(ScheduleTime);
             details.added_by = maybe_id(r)?;

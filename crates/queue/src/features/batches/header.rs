@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base::{Index, ScheduleTime};
 
+use crate::features::batches::counters::Run;
 use crate::features::batches::part::Request;
 use crate::types::batches::{BatchId, Description};
 use crate::types::id::TaskId;
@@ -42,7 +43,7 @@ pub(super) struct Details {
     /// It has changed under the rules of version 0.5. Only then do its rows have the fields of that version.
     pub(super) is_current: bool,
     /// The number of requests that have extended this child batch.
-    pub(super) run: u32,
+    pub(super) run: Run,
     /// A request has cancelled it since the last change of a callback task, so failed ones do not keep it from closing.
     pub(super) waives_callbacks: bool,
     pub(super) ended_at: Option<ScheduleTime>,

@@ -14,6 +14,26 @@
 //! The home stores a result once. The tasks that depend on it contain a reference, which the server resolves when it
 //! returns such a task. A batch deletes its results when it closes, and a child batch closes after its parent.
 //!
+//! # A workflow, a failure and a redrive
+//!
+//! Take a batch with the tasks `fetch`, `convert` and `report`. `convert` depends on `fetch`. `report` depends on
+//! `convert`, and also runs if that fails (`ifFailed: run`). The batch keeps a [`part::Part`] for each task.
+//!
+//! 1. `update` receives the request, and `Batch::add` in [`rules`] decides on each part. `fetch` starts: the batch sends
+//!    its creation to the shard of its queue. The other parts wait, and keep their creations as their *definitions*.
+//! 2. A worker completes `fetch`. Its shard sends a report, and `Batch::apply_report` ends the part. Its dependents
+//!    become *candidates*, and the next *step* starts `convert`.
+//! 3. `convert` uses up its attempts, and is reported as dead. The step starts `report` with that failure as its input.
+//!    This input can still change, so the part keeps its definition, and records the [`counters::Basis`] of its start.
+//!    When `report` has completed, the batch has ended as failed. It stays stored, because a redrive can continue it.
+//! 4. An operator redrives `convert`. The same task becomes ready in its queue, whose shard reports it as live. If the
+//!    batch has become dormant, the report waits until the leader has woken the batch. `Batch::follow_report` in [`runs`]
+//!    sees that an ended part is live again, and *revokes* its outcome.
+//! 5. The revocation changes the current basis of `report`, so the step finds that part *outdated*. If its task still
+//!    runs, the batch cancels it and awaits its end. The part then discards its [run](counters::Run) and waits again.
+//!    That revokes its own outcome, so its dependents follow, and the children that it has added are *superseded*.
+//! 6. `convert` completes. The step starts `report` from its definition, as a new task, and the batch succeeds.
+//!
 //! # States
 //!
 //! Clients see the progress of a batch. Where it is stored is a separate matter.
@@ -39,21 +59,29 @@
 //! | idle | open or ended, and only a request or a redrive can change it |
 //! | behind | resident, with a change that needs further steps. Such a batch is not idle |
 //!
-//! Reading order: `part`, `header`, `batch`, `names`, `known` (their state), `rules` (which task starts when), `runs`
-//! (which one runs again), `update`, `children` (the operations), `store`, `resident`, `archive`, `record`, `listing`,
-//! `view`, `bars`, `plan`, `usage`, `encoding`, `edition`, `legacy`.
+//! # Modules, in reading order
+//!
+//! | subject | modules |
+//! |---|---|
+//! | the state of a batch | `part`, `counters`, `header`, `batch`, `names` |
+//! | which task starts when, and which one runs again | `rules`, `runs` |
+//! | the operations | `update`; for the children of a running task, `children` and `duplicates` |
+//! | where a batch is stored | `store`, `resident`, `archive`, `usage`, `encoding` |
+//! | reads | `record`, `saved`, `listing`, `view`, `bars`, `plan` |
+//! | the logs of versions 0.3 and 0.4 | `edition`, `old` |
 
 pub(crate) mod archive;
 pub(crate) mod bars;
 pub(crate) mod batch;
 pub(crate) mod children;
+pub(crate) mod counters;
+pub(crate) mod duplicates;
 pub(crate) mod edition;
 pub(crate) mod encoding;
 pub(crate) mod header;
-pub(crate) mod known;
-pub(crate) mod legacy;
 pub mod listing;
 pub(crate) mod names;
+pub(crate) mod old;
 pub(crate) mod part;
 pub(crate) mod plan;
 pub mod record;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use base::{ScheduleTime, ShardId};
 
+use crate::features::batches::counters::{Basis, Horizon, Revision, Revocations, Run};
+use crate::features::batches::duplicates::fingerprint::Recognised;
 use crate::format::create::plain_creation;
-use crate::types::batch_children::{ChildMatch, Identity};
-use crate::types::batches::{AddTasks, BatchId, Counts, IfFailed, PartRun, RoomLimit, Standing, When};
+use crate::types::batches::{BatchId, Counts, IfFailed, PartRun, RoomLimit, Standing, When};
 use crate::types::id::TaskId;
 use crate::types::options::StoredResult;
 use crate::types::task_state::State;
@@ -33,7 +34,7 @@ pub(super) struct Part {
     pub(super) tracking: Tracking,
 }
 
-/// The fields of a part that version 0.4 does not have. Under its rules they keep their defaults.
+/// What the batch knows of a part's origin and runs. Under [old rules](super::old), these fields keep their defaults.
 #[derive(Default, PartialEq)]
 pub(super) struct Tracking {
     /// Its queue. Set when it first stops waiting.
@@ -41,17 +42,12 @@ pub(super) struct Tracking {
     /// The task that has added it, with its [generation](Tracking::generation) as the run.
     pub(super) parent: Option<PartRun>,
     pub(super) recognised: Option<Box<Recognised>>,
-    /// The number of its discarded runs. For a child batch, the number of requests that have extended it.
-    pub(super) run: u32,
-    /// The highest revision that its tasks have reported.
-    pub(super) revision: u32,
     pub(super) standing: Standing,
-    /// How often an end of it has lost its validity.
-    pub(super) revocations: u32,
-    /// The value of `Batch::basis_of` at its start.
-    pub(super) basis: u32,
-    /// For a task that depends on all, the number of parts at its start. It does not depend on later ones.
-    pub(super) horizon: u32,
+    pub(super) run: Run,
+    pub(super) revision: Revision,
+    pub(super) revocations: Revocations,
+    pub(super) basis: Basis,
+    pub(super) horizon: Horizon,
     /// Its creation, if it no longer waits but may have to run again.
     pub(super) definition: Option<Arc<[u8]>>,
     /// When the batch has learned that it is in its queue, and that it has ended. 0 before that.
@@ -60,63 +56,9 @@ pub(super) struct Tracking {
 }
 
 impl Tracking {
-    /// Returns a number that grows whenever the children of the task are discarded.
+    /// See [`Run::generation`].
     pub(super) fn generation(&self) -> u32 {
-        self.run + self.revision
-    }
-}
-
-/// What a later request of its parent recognises a part by.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) struct Recognised {
-    pub(super) identity: Identity,
-    pub(super) asker: Asker,
-    /// `None` if a request of version 0.5 has added the part.
-    pub(super) context: Option<Context>,
-}
-
-/// The circumstances of a request that adds children, as digests.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) struct Context {
-    /// See [`crate::batches::Recognition::saved`].
-    pub(super) saved: u64,
-    /// The name, the labels and the callbacks of a child batch without a key. Otherwise 0.
-    pub(super) frame: u64,
-}
-
-impl Context {
-    pub(super) fn of(request: &AddTasks<'_>) -> Option<Context> {
-        let recognition = request.recognition.as_deref()?;
-        let frame = match recognition.batch {
-            Some(ChildMatch::Content { frame, .. }) => u128::from_le_bytes(frame) as u64,
-            Some(ChildMatch::Key(_)) | None => 0,
-        };
-        Some(Context { saved: recognition.saved?, frame })
-    }
-}
-
-impl Recognised {
-    pub(super) fn new(identity: Identity, request: &AddTasks<'_>) -> Recognised {
-        Recognised { identity, asker: Asker::of(request), context: Context::of(request) }
-    }
-
-    /// Whether the part is older than the saved state from which a request continues.
-    pub(super) fn precedes(&self, request: &AddTasks<'_>) -> bool {
-        self.context.zip(Context::of(request)).is_some_and(|(then, now)| now.saved != 0 && now.saved != then.saved)
-    }
-}
-
-/// The last attempt that has asked for a part, and its first request for it, as digests.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Asker {
-    pub(super) attempt: u64,
-    pub(super) request: u64,
-}
-
-impl Asker {
-    pub(super) fn of(request: &AddTasks<'_>) -> Asker {
-        let attempt = request.recognition.as_ref().map_or(0, |recognition| recognition.attempt);
-        Asker { attempt, request: u128::from_le_bytes(request.body) as u64 }
+        self.run.generation(self.revision)
     }
 }
 
@@ -132,7 +74,7 @@ pub(super) enum Stage {
     Waiting(Arc<[u8]>),
     /// The shard of its queue has not reported it yet.
     Started,
-    /// The shard of its queue keeps its creation, which has this size, until there is room.
+    /// The shard of its queue keeps its creation, which has this size, until there is capacity.
     Held(RoomLimit, u32),
     /// In its queue, or leased.
     Live(TaskId),
@@ -217,7 +159,7 @@ impl Part {
         creation.map_or(&self.tracking.command, |creation| creation.command)
     }
 
-    /// Returns its queue and the limit, if it waits for room.
+    /// Returns its queue and the limit, if it waits for capacity.
     pub(super) fn hold(&self) -> Option<(Arc<str>, RoomLimit)> {
         if let Stage::Held(limit, _) = self.stage { Some((self.tracking.command.clone(), limit)) } else { None }
     }

@@ -50,7 +50,7 @@ pub(super) struct Resident {
     behind: BTreeSet<(ScheduleTime, BatchId)>,
     /// Batches that have not ended, by the time of their creation.
     not_ended: BTreeSet<(ScheduleTime, u64)>,
-    /// By batch, the tasks of its descendants that wait for room.
+    /// By batch, the tasks of its descendants that wait for capacity.
     held_below: BTreeMap<BatchId, BTreeMap<(Arc<str>, RoomLimit), u64>>,
     /// Closed batches of which the checkpoint does not have all pages yet, by row. They are in no index.
     closed: BTreeMap<u64, Batch>,
@@ -99,7 +99,7 @@ impl Resident {
         self.not_ended.iter().map(|(created_at, _)| *created_at)
     }
 
-    /// Returns the first queues in which tasks of a batch's descendants wait for room.
+    /// Returns the first queues in which tasks of a batch's descendants wait for capacity.
     pub(super) fn held_below(&self, id: &BatchId) -> Vec<Hold> {
         let holds = self.held_below.get(id).into_iter().flatten().take(HOLDS_SHOWN_MAX);
         holds.map(|((command, limit), tasks)| (command.clone(), *limit, *tasks)).collect()

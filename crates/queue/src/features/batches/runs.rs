@@ -9,13 +9,13 @@
 //!
 //! A task that receives another payload reports a higher *revision*, which also supersedes its children.
 //!
-//! Whether a part is outdated or superseded follows from stored numbers. The steps of [`super::rules`] therefore find
+//! Whether a part is outdated or superseded follows from its [counters](super::counters). The steps of [`super::rules`] therefore find
 //! the same parts in the same order after a restart, when every part is a candidate.
 
 use std::sync::Arc;
 
 use crate::features::batches::batch::{Batch, Source};
-use crate::features::batches::edition::Rules;
+use crate::features::batches::counters::{Basis, Horizon, Revision};
 use crate::features::batches::part::{HeldResult, Part, Stage};
 use crate::types::batches::{IfFailed, PartRun, Standing, When};
 use crate::types::task_state::State;
@@ -43,13 +43,14 @@ impl Batch {
         self.header.details.keeps_runs
     }
 
-    /// Returns a number that changes when the end of a named dependency is revoked. For a callback task, it says
-    /// whether all tasks have completed, or how often a batch that keeps its runs was extended.
-    fn basis_of(&self, part: &Part) -> u32 {
-        if part.when.is_some() {
-            return if self.keeps_runs() { self.header.details.run } else { self.sums().counts.has_completed().into() };
+    /// Returns the current basis of a part. That of a callback task says whether all tasks have completed, or how often
+    /// a batch that keeps its runs was extended.
+    fn basis_of(&self, part: &Part) -> Basis {
+        match part.when {
+            None => Basis::of(part.depends_on.iter().map(|(on, _)| self.part(*on).tracking.revocations)),
+            Some(_) if self.keeps_runs() => Basis(self.header.details.run.0),
+            Some(_) => Basis(self.sums().counts.has_completed().into()),
         }
-        part.depends_on.iter().map(|(on, _)| self.part(*on).tracking.revocations).fold(0, u32::wrapping_add)
     }
 
     /// Whether a part that starts now can become outdated without a request that brings its definition.
@@ -69,7 +70,7 @@ impl Batch {
         let part = self.part(number);
         let (basis, definition) =
             (self.basis_of(part), part.definition().filter(|_| self.is_provisional(part)).cloned());
-        let horizon = if part.after_all.is_some() { self.parts().len() as u32 } else { 0 };
+        let horizon = Horizon(if part.after_all.is_some() { self.parts().len() as u32 } else { 0 });
         self.change(number, |part| {
             (part.tracking.basis, part.tracking.horizon, part.tracking.definition) = (basis, horizon, definition);
         });
@@ -94,13 +95,13 @@ impl Batch {
     }
 
     /// Supersedes or outdates a part if that is due. Returns whether the part has changed.
-    pub(super) fn review(&mut self, number: u32, rules: Rules) -> bool {
+    pub(super) fn review(&mut self, number: u32) -> bool {
         let part = self.part(number);
         if self.header.is_cancelled || part.when.is_some() || part.tracking.standing == Standing::Superseded {
             return false;
         }
         if part.tracking.parent.is_some_and(|parent| self.is_discarded(parent)) {
-            self.leave_out(number, Standing::Superseded, rules);
+            self.leave_out(number, Standing::Superseded);
             self.reconsider(Source::Children(number));
             self.revoke(number);
             return true;
@@ -123,7 +124,7 @@ impl Batch {
     }
 
     /// Supersedes the children of a task that has received another payload.
-    pub(super) fn revise(&mut self, number: u32, revision: u32) {
+    pub(super) fn revise(&mut self, number: u32, revision: Revision) {
         if revision > self.part(number).tracking.revision {
             self.change(number, |part| part.tracking.revision = revision);
             self.reconsider(Source::Children(number));
@@ -146,47 +147,47 @@ impl Batch {
         }
     }
 
-    /// Lets a child batch count as running, because it receives further tasks. Its earlier reports no longer match.
-    pub(super) fn reopen_child(&mut self, number: u32, rules: Rules) {
-        self.change(number, |part| part.tracking.run += 1);
+    /// Lets a child batch count as running, because it receives additional tasks. Its earlier reports no longer match.
+    pub(super) fn reopen_child(&mut self, number: u32, step: usize) {
+        self.change(number, |part| part.tracking.run.advance());
         self.enter(number, Stage::ChildRuns);
         self.revoke(number);
-        self.follow_change(rules);
+        self.follow_change(step);
     }
 
     /// Keeps definitions, and then discards the run of the ended task `from`.
-    pub(super) fn rerun(&mut self, definitions: Vec<(u32, Arc<[u8]>)>, from: Option<u32>, rules: Rules) {
+    pub(super) fn rerun(&mut self, definitions: Vec<(u32, Arc<[u8]>)>, from: Option<u32>, step: usize) {
         for (number, definition) in definitions {
             self.change(number, |part| part.tracking.definition = Some(definition));
         }
         if let Some(number) = from {
             self.discard_run(number);
-            self.follow_change(rules);
+            self.follow_change(step);
         }
     }
 
     /// Continues without a part. Tasks that have already run without it keep their results.
-    pub(super) fn skip(&mut self, number: u32, rules: Rules) {
+    pub(super) fn skip(&mut self, number: u32, step: usize) {
         if self.part(number).is_waiting() && self.has_dependents(number) {
             // Its dependents must not overtake its dependencies.
             self.change(number, |part| part.tracking.standing = Standing::Skipped);
             self.reconsider(Source::One(number));
         } else {
-            self.end_skipped(number, rules);
+            self.end_skipped(number);
         }
-        self.follow_change(rules);
+        self.follow_change(step);
     }
 
-    pub(super) fn end_skipped(&mut self, number: u32, rules: Rules) {
-        self.leave_out(number, Standing::Skipped, rules);
+    pub(super) fn end_skipped(&mut self, number: u32) {
+        self.leave_out(number, Standing::Skipped);
         if self.has_dependents(number) && self.sums().awaited.waiting > 0 {
             self.outdate_finals_after(number);
         }
     }
 
-    fn leave_out(&mut self, number: u32, standing: Standing, rules: Rules) {
+    fn leave_out(&mut self, number: u32, standing: Standing) {
         self.change(number, |part| (part.tracking.standing, part.tracking.definition) = (standing, None));
-        self.cancel_part(number, rules);
+        self.cancel_part(number);
         if self.part(number).ending().is_some() {
             self.end_without_result(number, State::Cancelled);
         }
@@ -201,7 +202,7 @@ impl Batch {
     }
 
     fn revoke(&mut self, number: u32) {
-        self.change(number, |part| part.tracking.revocations = part.tracking.revocations.wrapping_add(1));
+        self.change(number, |part| part.tracking.revocations.advance());
         self.reconsider(Source::Dependents(number));
         self.outdate_finals_after(number);
     }
@@ -213,10 +214,10 @@ impl Batch {
             return;
         }
         let has_parent = part.tracking.parent.is_some();
-        self.outdate_finals(|last| match last.tracking.horizon {
-            // It has started before version 0.5, and so before every part that knows its parent.
-            0 => !has_parent && (last.after_all == Some(IfFailed::Run) || last.definition().is_some()),
-            horizon => number < horizon,
+        self.outdate_finals(|last| {
+            // Without a horizon, it has started before every part that knows its parent.
+            let can_have_read = !has_parent && (last.after_all == Some(IfFailed::Run) || last.definition().is_some());
+            last.tracking.horizon.covers(number).unwrap_or(can_have_read)
         });
     }
 
@@ -241,7 +242,7 @@ impl Batch {
     }
 
     fn discard_run(&mut self, number: u32) {
-        self.change(number, |part| part.tracking.run += 1);
+        self.change(number, |part| part.tracking.run.advance());
         self.reconsider(Source::Children(number));
         self.wait_again(number);
     }

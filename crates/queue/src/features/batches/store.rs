@@ -11,9 +11,9 @@ use base::{Index, Millis, ScheduleTime, Stamps};
 
 use crate::features::batches::archive::Archive;
 use crate::features::batches::batch::Batch;
-use crate::features::batches::edition::{Edition, Rules};
+use crate::features::batches::edition::Rules;
 use crate::features::batches::header::Paging;
-use crate::features::batches::legacy;
+use crate::features::batches::old::{self, Version};
 use crate::features::batches::part::Part;
 use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, key_of};
 use crate::features::batches::resident::Resident;
@@ -44,6 +44,15 @@ const PAGE_INTERVAL: Millis = Millis(10);
 const SAVE_ROWS_MIN: usize = 16_384;
 const SAVE_BYTES_MIN: usize = 8 << 20;
 
+/// The version whose rules a shard follows. Checkpoints contain the numbers.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Edition {
+    #[default]
+    V0_3 = 0,
+    V0_4 = 1,
+    Current = 2,
+}
+
 /// The batches whose home is this shard.
 #[derive(Default)]
 pub(crate) struct Batches {
@@ -56,7 +65,7 @@ pub(crate) struct Batches {
     pub(crate) from_0_4_before: Index,
     edition: Edition,
     /// Child batches that must learn that their parent has closed. Empty between operations.
-    pub(super) released: Vec<BatchId>,
+    pub(super) orphaned: Vec<BatchId>,
     /// A report has begun to wait for a dormant batch.
     pub(super) has_news: bool,
     /// Batches whose last start or cancellation has reached its queue.
@@ -88,7 +97,16 @@ impl Batches {
     }
 
     pub(super) fn rules(&self) -> Rules {
-        Rules::of(self.edition, self.limits.step)
+        Rules { step: self.limits.step, old: self.old_version() }
+    }
+
+    /// Returns the version whose rules the shard follows, unless it has adopted today's.
+    pub(super) fn old_version(&self) -> Option<Version> {
+        match self.edition {
+            Edition::V0_3 => Some(Version::V0_3),
+            Edition::V0_4 => Some(Version::V0_4),
+            Edition::Current => None,
+        }
     }
 
     /// Returns the row of a batch in memory. `None` if the batch is closed or does not exist.
@@ -135,7 +153,7 @@ impl Batches {
         self.resident.row_of(id).is_some_and(|row| !self.resident.get(row).has_ended()) || self.archive.has_reports(id)
     }
 
-    /// Checks the limits for further definitions of a batch.
+    /// Checks the limits for additional definitions of a batch.
     pub(super) fn check_bytes(&self, batch: &Batch, bytes: usize) -> Result<(), Rejection> {
         let of_batch = (batch.sums().bytes + bytes > self.limits.bytes).then_some(BatchLimit::Bytes);
         let of_tenant =
@@ -146,7 +164,6 @@ impl Batches {
     /// Whether the batch stores the result or the error in a report that it expects.
     pub(super) fn keeps_result(&self, batch: &Batch, report: &Report) -> bool {
         match report.state {
-            _ if !self.rules().reruns => batch.needs_result(report.number),
             Some(State::Completed) => {
                 batch.needs_result(report.number) || batch.has_reader(report.number) || self.has_outer_reader(batch)
             }
@@ -180,8 +197,8 @@ impl Batches {
         let is_needed = || if self.is_small(batch) { self.has_parent(batch) } else { self.has_outer_reader(batch) };
         match self.edition {
             Edition::V0_3 => false,
-            Edition::V0_4 => batch.can_close(),
-            Edition::V0_5 => batch.is_finished() && !is_needed(),
+            Edition::V0_4 => batch.closes_in_0_4(),
+            Edition::Current => batch.is_finished() && !is_needed(),
         }
     }
 
@@ -199,10 +216,10 @@ impl Batches {
         let paging = batch.header.details.paging.expect("the batch is closed");
         let first = batch.parts().len().saturating_sub(1) / paging.page_len * paging.page_len;
         self.archive.put_page(&batch.header.id, paging, first, &batch.parts()[first..]);
-        if self.rules().reruns {
+        if self.edition == Edition::Current {
             // A failed child batch of an expired parent expires too, and a report would postpone that.
             let is_finished = |part: &&Part| batch.header.is_cancelled || part.ending() != Some(State::Failed);
-            self.released.extend(batch.parts()[first..].iter().filter(is_finished).filter_map(Part::child));
+            self.orphaned.extend(batch.parts()[first..].iter().filter(is_finished).filter_map(Part::child));
         }
         batch.header.updated_at = now;
         self.resident.shrink(row, batch, first)
@@ -215,7 +232,7 @@ impl Batches {
     /// Leaves all earlier rules in the entry `index`. Each batch follows with its next change.
     pub(super) fn adopt_reruns(&mut self, index: Index, now: ScheduleTime) {
         self.adopt(index, now);
-        self.edition = Edition::V0_5;
+        self.edition = Edition::Current;
     }
 
     /// Leaves the rules of version 0.3 in the entry `index`.
@@ -229,7 +246,7 @@ impl Batches {
                 let id = batch.header.id;
                 batch.header.created_in = index;
                 batch.store_results(|number, result| self.archive.put_result(&id, number, result));
-                batch.can_close()
+                batch.closes_in_0_4()
             });
             if can_close {
                 self.close(row, now);
@@ -327,7 +344,7 @@ impl Batches {
     pub(crate) fn duties(&self, applied: Index, now: ScheduleTime) -> BatchDuties {
         BatchDuties {
             is_legacy: self.edition == Edition::V0_3,
-            is_current: self.edition == Edition::V0_5,
+            is_current: self.edition == Edition::Current,
             resident: self.resident.usage().batches,
             not_ended: self.resident.not_ended().len() + self.archive.not_ended().len(),
             oldest_not_ended: self.resident.not_ended().take(1).chain(self.archive.not_ended().take(1)).min(),
@@ -377,7 +394,7 @@ impl Batches {
         scanned.sort_unstable();
         scanned.truncate(IDLE_SCANNED_MAX);
         let next = scanned.last().map(|(id, _)| *id).filter(|_| scanned.len() == IDLE_SCANNED_MAX);
-        let found = scanned.into_iter().filter(|(_, can_expire)| *can_expire && self.rules().archives);
+        let found = scanned.into_iter().filter(|(_, can_expire)| *can_expire && self.edition != Edition::V0_3);
         IdlePage { found: found.map(|(id, _)| id).collect(), next }
     }
 }
@@ -400,7 +417,7 @@ impl Feature for Batches {
             let Some(bytes) = row.batches else { return Ok(()) };
             let mut r = Reader::new(&bytes);
             let number = r.u8()?;
-            let edition = [Edition::V0_4, Edition::V0_5].into_iter().find(|edition| *edition as u8 == number);
+            let edition = [Edition::V0_4, Edition::Current].into_iter().find(|edition| *edition as u8 == number);
             self.edition = edition.ok_or(Malformed)?;
             self.archive = Archive::decode(&mut r)?;
             Ok(())
@@ -424,8 +441,8 @@ impl Feature for Batches {
     /// Moves idle batches and pages of closed ones out of memory, and deletes closed ones whose time is over.
     fn tidy(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.clocks.schedule;
-        if !self.rules().archives {
-            return legacy::tidy(&mut self.resident, now);
+        if self.edition == Edition::V0_3 {
+            return old::limits::tidy(&mut self.resident, now);
         }
         self.archive.drop_slices(now, self.lifetime());
         let idle = self.resident.idle().take_while(|(changed, _)| *changed + self.limits.idle_for <= now);

@@ -7,7 +7,8 @@ use base::{Index, ScheduleTime, ShardId};
 use crate::features::batches::batch::Batch;
 use crate::features::batches::edition::Rules;
 use crate::features::batches::header::Header;
-use crate::features::batches::legacy;
+use crate::features::batches::old::steps::OldSteps;
+use crate::features::batches::old::{self, Version};
 use crate::features::batches::part::{HeldResult, Part, Stage};
 use crate::features::batches::store::Batches;
 use crate::features::outbox::Outbox;
@@ -44,18 +45,10 @@ impl<'a> BatchUpdate<'a> {
     }
 
     pub(crate) fn apply(&mut self, op: &BatchOp<'_>) -> Result<Outcome, Rejection> {
+        if self.batches.old_version().is_some_and(|version| version.refuses(op)) {
+            return Err(Rejection::RecordChanged);
+        }
         match op {
-            BatchOp::Add(request) if request.is_extended() && !self.batches.rules().accepts_extended => {
-                return Err(Rejection::RecordChanged);
-            }
-            BatchOp::Add(AddTasks { recognition: Some(_), .. } | AddTasks { keeps_runs: true, .. })
-            | BatchOp::Held(_)
-            | BatchOp::Rerun(_)
-            | BatchOp::Skip { .. }
-                if !self.batches.rules().reruns =>
-            {
-                return Err(Rejection::RecordChanged);
-            }
             BatchOp::Add(request @ AddTasks { parent: Some(parent), .. }) => {
                 let addition = self.add_children(request, *parent)?;
                 return Ok(if request.recognition.is_some() { Outcome::Added(addition) } else { Outcome::Done });
@@ -63,9 +56,9 @@ impl<'a> BatchUpdate<'a> {
             BatchOp::Add(request) => self.add_tasks(request)?,
             BatchOp::Cancel { tenant, id } => {
                 let row = self.batches.find(tenant, id)?.ok_or(Rejection::NoBatch)?;
-                // A repetition reaches the tasks that were redriven since.
-                if self.batches.rules().cancels_redriven || !self.batches.resident.get(row).header.is_cancelled {
-                    self.change_batch(row, Batch::cancel);
+                // A repetition reaches the tasks that were redriven since, except in version 0.3.
+                if !self.is_0_3() || !self.batches.resident.get(row).header.is_cancelled {
+                    self.change_batch(row, |batch, rules| rules.cancel(batch));
                 }
             }
             BatchOp::Report(report) => self.apply_report(report),
@@ -82,6 +75,10 @@ impl<'a> BatchUpdate<'a> {
         Ok(Outcome::Done)
     }
 
+    fn is_0_3(&self) -> bool {
+        self.batches.old_version() == Some(Version::V0_3)
+    }
+
     fn add_tasks(&mut self, request: &AddTasks<'_>) -> Result<(), Rejection> {
         let AddTasks { tenant, id, is_new, absent_at, ref tasks, .. } = *request;
         let batches = &mut self.batches;
@@ -95,9 +92,9 @@ impl<'a> BatchUpdate<'a> {
         }
         let mut new = Batch::new(Header::new(id, tenant, self.now));
         let parts = known.map_or(&new, |row| batches.resident.get(row)).parts_of(request, None)?;
-        if !batches.rules().archives {
+        if batches.old_version() == Some(Version::V0_3) {
             let bytes: usize = tasks.iter().map(|new| new.task.payload.len()).sum();
-            legacy::make_room(&mut batches.resident, tenant, known, parts.len(), bytes + self.outbox.bytes)?;
+            old::limits::make_space(&mut batches.resident, tenant, known, parts.len(), bytes + self.outbox.bytes)?;
         } else {
             batches.check_limits(tenant, known, &parts)?;
             new.header.created_in = self.index;
@@ -105,7 +102,7 @@ impl<'a> BatchUpdate<'a> {
             new.header.details.keeps_runs = request.keeps_runs;
         }
         let row = known.unwrap_or_else(|| batches.resident.insert(new));
-        self.change_batch(row, |batch, rules| batch.add(request, parts, rules));
+        self.change_batch(row, |batch, rules| rules.add(batch, request, parts));
         Ok(())
     }
 
@@ -122,7 +119,7 @@ impl<'a> BatchUpdate<'a> {
         (part.tracking.command, part.tracking.started_at) = (create.command.into(), self.now);
         let request = AddTasks { tenant, id, key: id, is_new: true, is_sealed: true, ..AddTasks::default() };
         let row = self.batches.resident.insert(Batch::new(header));
-        self.change_batch(row, |batch, rules| batch.add(&request, vec![part], rules));
+        self.change_batch(row, |batch, rules| batch.add(&request, vec![part], rules.step));
     }
 
     fn rerun(&mut self, rerun: &Rerun<'_>) -> Result<(), Rejection> {
@@ -134,14 +131,14 @@ impl<'a> BatchUpdate<'a> {
             wanted.map(|(number, task)| (*number, encoded_creation(task).into())).collect();
         let can_run = |from: PartRun| {
             let is_given = definitions.iter().any(|(number, _)| *number == from.number);
-            let ended = started(from.number).filter(|part| part.tracking.run == from.run && part.ending().is_some());
+            let ended = started(from.number).filter(|part| part.tracking.run.0 == from.run && part.ending().is_some());
             ended.is_some_and(|part| is_given || part.definition().is_some())
         };
         if batch.is_settled() || !rerun.from.is_none_or(can_run) {
             return Err(Rejection::RecordChanged);
         }
         self.batches.check_bytes(batch, definitions.iter().map(|(_, task)| task.len()).sum())?;
-        self.change_batch(row, |batch, rules| batch.rerun(definitions, rerun.from.map(|from| from.number), rules));
+        self.change_batch(row, |batch, rules| batch.rerun(definitions, rerun.from.map(|from| from.number), rules.step));
         Ok(())
     }
 
@@ -151,23 +148,23 @@ impl<'a> BatchUpdate<'a> {
         if batch.is_settled() || !batch.parts().get(number as usize).is_some_and(Part::can_be_skipped) {
             return Err(Rejection::RecordChanged);
         }
-        self.change_batch(row, |batch, rules| batch.skip(number, rules));
+        self.change_batch(row, |batch, rules| batch.skip(number, rules.step));
         Ok(())
     }
 
     /// Tells child batches that their parent has closed.
-    fn release_children(&mut self) {
-        while let Some(id) = self.batches.released.pop() {
+    fn notify_orphans(&mut self) {
+        while let Some(id) = self.batches.orphaned.pop() {
             let report = Report { id, number: Report::OF_PARENT, ..Report::default() };
             self.outbox.send(self.shard, codec::encoded(&Op::Batch(BatchOp::Report(report))).into());
         }
     }
 
-    /// Releases the children in a page that has just left memory, and takes the next step of a batch that is behind.
+    /// Notifies the child batches in a page that has just left memory, and takes the next step of a batch that is behind.
     pub(crate) fn take_step(&mut self) {
-        self.release_children();
+        self.notify_orphans();
         if let Some(row) = next_step(self.batches, self.outbox) {
-            self.change_batch(row, Batch::step);
+            self.change_batch(row, |batch, rules| rules.take_step(batch));
         }
     }
 
@@ -175,14 +172,15 @@ impl<'a> BatchUpdate<'a> {
     pub(super) fn change_batch(&mut self, row: u64, act: impl FnOnce(&mut Batch, Rules)) {
         let batches = &mut self.batches;
         let (now, rules) = (self.now, batches.rules());
+        let is_current = rules.old.is_none();
         batches.resident.change(row, |batch| {
             let (was_in_transit, before) = (batch.in_transit() > 0, (batch.ending(), batch.header.details.run));
             let Header { updated_at, created_in, details, .. } = &mut batch.header;
-            details.keeps_runs |= rules.reruns && !details.is_current && *created_in < batches.from_0_4_before;
-            (*updated_at, details.is_current) = (now, rules.reruns);
+            details.keeps_runs |= is_current && !details.is_current && *created_in < batches.from_0_4_before;
+            (*updated_at, details.is_current) = (now, is_current);
             act(batch, rules);
             if (batch.ending(), batch.header.details.run) != before {
-                batch.header.details.ended_at = (rules.reruns && batch.has_ended()).then_some(now);
+                batch.header.details.ended_at = (is_current && batch.has_ended()).then_some(now);
                 batch.report_to_parent();
             }
             batch.take_freed().into_iter().for_each(|result| batches.archive.delete_result(result));
@@ -193,7 +191,7 @@ impl<'a> BatchUpdate<'a> {
         });
         if batches.can_close(row) {
             batches.close(row, now);
-            self.release_children();
+            self.notify_orphans();
         }
     }
 
@@ -221,10 +219,10 @@ impl<'a> BatchUpdate<'a> {
     fn expire_batch(&mut self, id: &BatchId, updated_at: ScheduleTime, record: &[u8]) -> Result<(), Rejection> {
         let now = self.now;
         let is_old = updated_at + self.batches.limits.kept_for <= now;
-        if !is_old || !self.batches.rules().archives || self.batches.archive.has_reports(id) {
+        if !is_old || self.is_0_3() || self.batches.archive.has_reports(id) {
             return Err(Rejection::RecordChanged);
         }
-        let is_needed = |batch: &Batch| self.batches.rules().reruns && self.batches.has_parent(batch);
+        let is_needed = |batch: &Batch| self.batches.old_version().is_none() && self.batches.has_parent(batch);
         let is_expected = |batch: &Batch| batch.header.updated_at == updated_at && batch.is_idle() && !is_needed(batch);
         let row = match self.batches.resident.row_of(id) {
             Some(row) if is_expected(self.batches.resident.get(row)) => row,
@@ -241,9 +239,9 @@ impl<'a> BatchUpdate<'a> {
         let batch = self.batches.resident.get(row);
         if batch.header.is_sealed && batch.sums().counts.waiting == 0 {
             self.batches.close(row, now);
-            self.release_children();
+            self.notify_orphans();
         } else {
-            self.change_batch(row, Batch::cancel);
+            self.change_batch(row, |batch, rules| rules.cancel(batch));
         }
         Ok(())
     }
@@ -260,29 +258,46 @@ impl<'a> BatchUpdate<'a> {
             }
             return;
         };
-        let (batch, rules) = (batches.resident.get(row), batches.rules());
-        if rules.reruns && report.number == Report::OF_PARENT {
+        if let Some(version) = batches.old_version() {
+            return self.apply_old_report(row, report, version);
+        }
+        let batch = batches.resident.get(row);
+        if report.number == Report::OF_PARENT {
             // A second cancellation would take steps again, which the parent would answer with a third.
             let cancels = report.state.is_some() && !batch.header.is_cancelled;
-            return self.change_batch(row, if cancels { Batch::cancel } else { Batch::follow_change });
+            let act = if cancels { Batch::cancel } else { Batch::follow_change };
+            return self.change_batch(row, |batch, rules| act(batch, rules.step));
         }
-        if rules.checks_reports && !batch.expects(report) {
+        if !batch.expects(report) {
             let tenant = batch.header.tenant.clone();
             return self.cancel_stray(&tenant, report);
         }
-        let result = if rules.stores_results {
-            let result = report.result.as_ref().filter(|_| batches.keeps_result(batch, report));
-            result.map(|result| HeldResult::Stored(batches.archive.put_result(&report.id, report.number, result)))
-        } else {
-            let result = report.result.clone();
-            result.filter(|result| legacy::has_room_for(&batches.resident, result.len())).map(HeldResult::Inline)
+        let result = report.result.as_ref().filter(|_| batches.keeps_result(batch, report));
+        let result =
+            result.map(|result| HeldResult::Stored(batches.archive.put_result(&report.id, report.number, result)));
+        self.change_batch(row, |batch, rules| batch.apply_report(report, result, rules.step));
+    }
+
+    fn apply_old_report(&mut self, row: u64, report: &Report, version: Version) {
+        let Batches { resident, archive, .. } = &mut *self.batches;
+        let (batch, result) = (resident.get(row), report.result.as_ref());
+        let result = match version {
+            Version::V0_3 => result
+                .filter(|result| old::limits::has_space_for(resident, result.len()))
+                .cloned()
+                .map(HeldResult::Inline),
+            Version::V0_4 if !batch.expects(report) => return,
+            Version::V0_4 => {
+                let result = result.filter(|_| batch.needs_result(report.number));
+                result.map(|result| HeldResult::Stored(archive.put_result(&report.id, report.number, result)))
+            }
         };
-        self.change_batch(row, |batch, rules| batch.apply_report(report, result, rules));
+        self.change_batch(row, |batch, rules| OldSteps::new(batch, version, rules.step).apply_report(report, result));
     }
 
     /// Cancels a task that is live although its batch no longer counts it.
     fn cancel_stray(&mut self, tenant: &str, report: &Report) {
-        if let Some(task) = report.task.filter(|_| report.state.is_none() && self.batches.rules().reruns) {
+        if let Some(task) = report.task.filter(|_| report.state.is_none() && self.batches.old_version().is_none()) {
             let cancel = Op::Cancel { tenant, task: task.key, reason: CANCELLED, force: false };
             self.outbox.send(task.shard, codec::encoded(&cancel).into());
         }
@@ -295,7 +310,7 @@ impl<'a> BatchUpdate<'a> {
         }
     }
 
-    /// Reports to its batch that a task waits for room.
+    /// Reports to its batch that a task waits for capacity.
     pub(crate) fn report_held(&mut self, held: Held) {
         let home = home_of(&held.id);
         if home == self.shard {
@@ -304,7 +319,7 @@ impl<'a> BatchUpdate<'a> {
         self.outbox.send(home, codec::encoded(&Op::Batch(BatchOp::Held(held))).into());
     }
 
-    /// Reports to its batch that a task that waited for room will not be created.
+    /// Reports to its batch that a task that waited for capacity will not be created.
     pub(crate) fn report_withdrawal(&mut self, id: BatchId, part: &BatchPart) {
         self.send_report(Report { state: Some(State::Cancelled), ..report_about(id, part) });
     }
@@ -342,7 +357,7 @@ impl<'a> BatchUpdate<'a> {
         };
         let is_wanted = |bytes: usize| match part.reports_result {
             true => bytes <= RESULTS_BYTES_MAX,
-            false => part.has_name && bytes <= Rules::LEGACY.results_bytes_max && self.outbox.bytes < legacy::BYTES_MAX,
+            false => part.has_name && bytes <= old::RESULTS_BYTES_MAX && self.outbox.bytes < old::limits::BYTES_MAX,
         };
         let has_error = part.waits_for_room && state == Some(view.state) && !view.error.is_empty();
         let result = match state {

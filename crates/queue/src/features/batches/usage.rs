@@ -14,7 +14,7 @@ pub(crate) struct Usage {
     pub(crate) waiting: usize,
     /// The size of the waiting tasks, of those that may run again, and of the results in memory.
     pub(crate) bytes: usize,
-    /// The size of the tasks that wait for room in the shards of their queues.
+    /// The size of the tasks that wait for capacity in the shards of their queues.
     pub(super) held_bytes: usize,
     /// The size of the results and errors in the checkpoint.
     pub(super) copied_bytes: usize,

@@ -34,7 +34,7 @@ impl Batch {
     fn progress(&self) -> BatchProgress {
         let callback = |&number: &u32| {
             let part = self.part(number);
-            let (run, state) = (part.tracking.run, part.ending());
+            let (run, state) = (part.tracking.run.0, part.ending());
             Some(CallbackView { when: part.when?, number, run, command: part.command().into(), state })
         };
         let holds = self.holds().iter().take(HOLDS_SHOWN_MAX);
@@ -81,10 +81,10 @@ pub(super) fn views(first: u32, parts: &[Part], of: &BatchOf) -> Vec<PartView> {
         // Only the requests of tasks had no digest.
         has_unknown_parent: part.tracking.parent.is_none()
             && part.origin.as_ref().is_some_and(|origin| origin.request.1 == [0; 16]),
-        run: part.tracking.run,
+        run: part.tracking.run.0,
         standing: part.tracking.standing,
         held: part.hold().map(|(_, limit)| limit),
-        horizon: part.tracking.horizon,
+        horizon: part.tracking.horizon.0,
         definition: part.definition().cloned(),
         started_at: Some(part.tracking.started_at).filter(|time| time.0 > 0),
         ended_at: Some(part.tracking.ended_at).filter(|time| time.0 > 0),

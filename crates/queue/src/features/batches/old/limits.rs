@@ -1,7 +1,4 @@
 //! The limits and the deletion of batches in version 0.3, which keeps every batch in memory.
-//!
-//! A shard follows these rules until it applies [`BatchOp::Adopt`](crate::batches::BatchOp::Adopt), because members of
-//! both versions must compute the same state from the same log. Do not change them.
 
 use base::{Millis, ScheduleTime};
 
@@ -21,16 +18,16 @@ const TASKS_MAX: usize = 10_000;
 const TASKS_OF_SHARD_MAX: usize = 500_000;
 
 /// Maximum size of the waiting tasks and the results in a shard, and of an outbox that accepts results, in bytes.
-pub(super) const BYTES_MAX: usize = 64 << 20;
+pub(in crate::features::batches) const BYTES_MAX: usize = 64 << 20;
 
 /// Time after its last change for which a batch is kept, if none of its tasks runs.
 const KEPT: Millis = Millis(7 * 24 * 3_600_000);
 
-/// Maximum number of batches that an entry deletes because of their age, and that a request examines to find room.
+/// Maximum number of batches that an entry deletes because of their age, and that a request examines to find space.
 const SCANNED_MAX: usize = 100;
 
 /// Deletes batches without a change for a long time.
-pub(super) fn tidy(resident: &mut Resident, now: ScheduleTime) {
+pub(in crate::features::batches) fn tidy(resident: &mut Resident, now: ScheduleTime) {
     for _ in 0..SCANNED_MAX {
         let Some((_, row)) = resident.without_active_task().next().filter(|(changed, _)| *changed + KEPT <= now) else {
             return;
@@ -40,8 +37,8 @@ pub(super) fn tidy(resident: &mut Resident, now: ScheduleTime) {
 }
 
 /// Checks the limits for new tasks of the batch in row `of`, or of a new batch. Deletes ended batches if the shard has
-/// no room otherwise.
-pub(super) fn make_room(
+/// no space otherwise.
+pub(in crate::features::batches) fn make_space(
     resident: &mut Resident,
     tenant: &str,
     of: Option<u64>,
@@ -67,6 +64,6 @@ pub(super) fn make_room(
 }
 
 /// Returns whether the shard keeps a result of this size.
-pub(super) fn has_room_for(resident: &Resident, bytes: usize) -> bool {
+pub(in crate::features::batches) fn has_space_for(resident: &Resident, bytes: usize) -> bool {
     resident.usage().bytes + bytes <= BYTES_MAX
 }
