@@ -6,13 +6,12 @@ use std::path::Path;
 use base::checksum::crc32c;
 use base::rows::{Schema, TableId};
 use base::{Index, Term};
-use rusqlite::Connection;
+use rusqlite::{Connection, OptionalExtension};
 
 use crate::StorageError;
 use crate::checkpoint::meta::Meta;
 use crate::checkpoint::sqlite::names::{existing, name};
 use crate::checkpoint::sqlite::open::error;
-use crate::checkpoint::sqlite::verify;
 
 /// The highest format that this program reads.
 const FORMAT_MAX: i64 = 5;
@@ -39,11 +38,25 @@ pub(super) struct FoundTables {
     pub(super) missing: Vec<String>,
 }
 
+/// Verifies that SQLite's catalog lists each table of rows as its definition says. SQLite tolerates some differences,
+/// with which a whole slice would go unnoticed.
+pub(super) fn verify_catalog(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    let sql = "SELECT rootpage FROM sqlite_master WHERE sql GLOB 'CREATE TABLE [a-z]* (key INTEGER PRIMARY KEY, *'
+               AND NOT (type IS 'table' AND typeof(name) = 'text' AND instr(sql, 'CREATE TABLE ' || name || ' (') = 1)";
+    match connection.query_row(sql, [], |row| row.get::<_, i64>(0)).optional().map_err(error(path, "read"))? {
+        None => Ok(()),
+        Some(page) => {
+            let what = format!("the catalog has a wrong name or type for the table at page {page}");
+            Err(StorageError::damaged(&path.display().to_string(), None, what))
+        }
+    }
+}
+
 /// Finds the tables of a file. Fails if they are not those of this program and schema, or of an earlier version of the
 /// schema.
 pub(super) fn check_tables(connection: &Connection, path: &Path, schema: &Schema) -> Result<FoundTables, StorageError> {
     let failed = error(path, "read");
-    verify::verify_catalog(connection, path)?;
+    verify_catalog(connection, path)?;
     let foreign = |what: String| StorageError::Foreign { directory: path.display().to_string(), what };
     let mut statement =
         connection.prepare("SELECT name, sql FROM sqlite_master WHERE type = 'table'").map_err(&failed)?;

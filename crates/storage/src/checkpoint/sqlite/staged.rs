@@ -18,7 +18,7 @@ use crate::checkpoint::sqlite::install::Step;
 use crate::checkpoint::sqlite::lookup::FileRows;
 
 /// A complete snapshot in a file.
-pub(in crate::checkpoint) struct StagedFile {
+pub(crate) struct StagedFile {
     pub(super) rows: Box<FileRows<Connection>>,
     pub(super) path: Temporary,
 }

@@ -5,11 +5,11 @@
 
 use std::path::Path;
 
-use rusqlite::{Connection, Error, ErrorCode, OptionalExtension};
+use rusqlite::{Connection, Error, ErrorCode};
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::checksums::{Condition, encode, wrong_checksum};
-use crate::checkpoint::sqlite::format::read_meta;
+use crate::checkpoint::sqlite::format::{read_meta, verify_catalog};
 use crate::checkpoint::sqlite::open::{error, open_read_only};
 use crate::checkpoint::sqlite::row_counts::Via;
 use crate::checkpoint::sqlite::{edits, row_counts};
@@ -125,20 +125,6 @@ fn verify_rows(connection: &Connection, path: &Path) -> Result<(), StorageError>
         }
     }
     Ok(())
-}
-
-/// Verifies that SQLite's catalog lists each table of rows as its definition says. SQLite tolerates some differences,
-/// with which a whole slice would go unnoticed.
-pub(super) fn verify_catalog(connection: &Connection, path: &Path) -> Result<(), StorageError> {
-    let sql = "SELECT rootpage FROM sqlite_master WHERE sql GLOB 'CREATE TABLE [a-z]* (key INTEGER PRIMARY KEY, *'
-               AND NOT (type IS 'table' AND typeof(name) = 'text' AND instr(sql, 'CREATE TABLE ' || name || ' (') = 1)";
-    match connection.query_row(sql, [], |row| row.get::<_, i64>(0)).optional().map_err(error(path, "read"))? {
-        None => Ok(()),
-        Some(page) => {
-            let what = format!("the catalog has a wrong name or type for the table at page {page}");
-            Err(StorageError::damaged(&path.display().to_string(), None, what))
-        }
-    }
 }
 
 /// Returns the names of the tables that hold rows of a state machine.
