@@ -78,12 +78,12 @@ impl BatchUpdate<'_> {
 
     fn answer_repeat(&mut self, request: &AddTasks<'_>, row: u64, repeat: Repeat) -> Addition {
         match repeat {
-            Repeat::OfKey => Addition::Done { id: request.id, has_discarded: false },
-            Repeat::OfBatch { child, content } => {
+            Repeat::Key => Addition::Done { id: request.id, has_discarded: false },
+            Repeat::ChildBatch { child, content } => {
                 self.change_batch(row, |batch, _| batch.match_batch(child, content, Asker::of(request)));
                 Addition::Done { id: child.id, has_discarded: false }
             }
-            Repeat::OfTasks { has_discarded } => {
+            Repeat::Tasks { has_discarded } => {
                 self.change_batch(row, |batch, _| batch.match_tasks(request));
                 Addition::Done { id: request.id, has_discarded }
             }

@@ -19,16 +19,16 @@
 //! Take a batch with the tasks `fetch`, `convert` and `report`. `convert` depends on `fetch`. `report` depends on
 //! `convert`, and also runs if that fails (`ifFailed: run`). The batch keeps a [`part::Part`] for each task.
 //!
-//! 1. `update` receives the request, and `Batch::add` in [`rules`] decides on each part. `fetch` starts: the batch sends
-//!    its creation to the shard of its queue. The other parts wait, and keep their creations as their *definitions*.
+//! 1. `update` receives the request, and `Batch::add` in [`rules`] decides on each part. `fetch` starts: the batch
+//!    sends its creation to the shard of its queue. The other parts wait, and keep their creations as *definitions*.
 //! 2. A worker completes `fetch`. Its shard sends a report, and `Batch::apply_report` ends the part. Its dependents
 //!    become *candidates*, and the next *step* starts `convert`.
 //! 3. `convert` uses up its attempts, and is reported as dead. The step starts `report` with that failure as its input.
 //!    This input can still change, so the part keeps its definition, and records the [`counters::Basis`] of its start.
 //!    When `report` has completed, the batch has ended as failed. It stays stored, because a redrive can continue it.
 //! 4. An operator redrives `convert`. The same task becomes ready in its queue, whose shard reports it as live. If the
-//!    batch has become dormant, the report waits until the leader has woken the batch. `Batch::follow_report` in [`runs`]
-//!    sees that an ended part is live again, and *revokes* its outcome.
+//!    batch has become dormant, the report waits until the leader has woken the batch. `Batch::follow_report` in
+//!    [`runs`] sees that an ended part is live again, and *revokes* its outcome.
 //! 5. The revocation changes the current basis of `report`, so the step finds that part *outdated*. If its task still
 //!    runs, the batch cancels it and awaits its end. The part then discards its [run](counters::Run) and waits again.
 //!    That revokes its own outcome, so its dependents follow, and the children that it has added are *superseded*.

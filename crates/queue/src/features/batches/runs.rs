@@ -9,8 +9,8 @@
 //!
 //! A task that receives another payload reports a higher *revision*, which also supersedes its children.
 //!
-//! Whether a part is outdated or superseded follows from its [counters](super::counters). The steps of [`super::rules`] therefore find
-//! the same parts in the same order after a restart, when every part is a candidate.
+//! Whether a part is outdated or superseded follows from its [counters](super::counters). The steps of
+//! [`super::rules`] therefore find the same parts in the same order after a restart, when every part is a candidate.
 
 use std::sync::Arc;
 

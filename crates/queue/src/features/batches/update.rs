@@ -160,7 +160,8 @@ impl<'a> BatchUpdate<'a> {
         }
     }
 
-    /// Notifies the child batches in a page that has just left memory, and takes the next step of a batch that is behind.
+    /// Notifies the child batches in a page that has just left memory, and takes the next step of a batch that is
+    /// behind.
     pub(crate) fn take_step(&mut self) {
         self.notify_orphans();
         if let Some(row) = next_step(self.batches, self.outbox) {

@@ -3,16 +3,17 @@
 //! A task that is retried sends its children again, and each child must run once. The request has a digest of each
 //! child ([`Recognition`]), and the batch keeps a [`fingerprint`] of each. The first of these rules that fits decides:
 //!
-//! | the request has | it is a duplicate of | see |
-//! |---|---|---|
-//! | a child batch without a key | the child batch with the same content | [`Batch::find_repeat`] |
-//! | a known key of the request | that request | [`Batch::find_repeat`] |
-//! | a child batch with a key | the child batch with that key, which gets the tasks that it lacks | [`find_child_batch`] |
-//! | another child batch | one of another attempt whose tasks it contains, or else the only one that shares a task | [`find_child_batch`] |
-//! | a task with a key or an occurrence | the task with that identity | [`index`] |
-//! | another task | an equal task for which this attempt has not asked yet | [`index`] |
+//! 1. A child batch without a key is a duplicate of the child batch with the same content ([`Batch::find_repeat`]).
+//! 2. A request whose key the batch knows is a duplicate of that request.
+//! 3. A child batch with a key is the child batch with that key, which gets the tasks that it lacks
+//!    ([`find_child_batch`]).
+//! 4. Any other child batch is the one of another attempt whose tasks it contains, or else the only one with which it
+//!    shares a task.
+//! 5. A task with a key or an occurrence is a duplicate of the task with that identity ([`index`]).
+//! 6. Any other task is a duplicate of an equal task for which this attempt has not asked yet.
 //!
-//! Any other child is new. If it resembles a child that only earlier attempts have asked for, the client gets a warning.
+//! Any other child is new. If it resembles a child that only earlier attempts have asked for, the client gets a
+//! warning.
 //!
 //! A child batch without a key is registered under one of its tasks, its *anchor*. A request that has all its tasks
 //! therefore finds it without a search, however many child batches the task has. A request with fewer tasks is compared
@@ -48,11 +49,11 @@ pub(super) struct Candidate {
 #[derive(Clone, Copy)]
 pub(super) enum Repeat {
     /// It has no digests of its children, and the batch knows its key.
-    OfKey,
+    Key,
     /// It means this child batch. `content` is the digest in the request.
-    OfBatch { child: Candidate, content: u64 },
+    ChildBatch { child: Candidate, content: u64 },
     /// Its tasks exist. `has_discarded`: the first request with its key had other content.
-    OfTasks { has_discarded: bool },
+    Tasks { has_discarded: bool },
 }
 
 /// What a request means for the child batch that it has matched.
@@ -137,10 +138,10 @@ impl Batch {
     /// Another request has its key.
     pub(super) fn find_repeat(&self, request: &AddTasks<'_>) -> Result<Option<Repeat>, Rejection> {
         let Some(recognition) = request.recognition.as_deref() else {
-            return Ok(self.knows(request)?.then_some(Repeat::OfKey));
+            return Ok(self.knows(request)?.then_some(Repeat::Key));
         };
         if let (Some(child), Some(ChildMatch::Content { whole, .. })) = (self.equal_batch(request), recognition.batch) {
-            return Ok(Some(Repeat::OfBatch { child, content: whole.content }));
+            return Ok(Some(Repeat::ChildBatch { child, content: whole.content }));
         }
         let Some(body) = self.request(&request.key) else { return Ok(None) };
         // Other requests of this attempt can have matched the equal tasks that this one has added in an earlier one.
@@ -148,7 +149,7 @@ impl Batch {
             return Ok(None);
         }
         // Version 0.4 has recorded zeros instead of a digest.
-        Ok(Some(Repeat::OfTasks { has_discarded: ![request.body, [0; 16]].contains(body) }))
+        Ok(Some(Repeat::Tasks { has_discarded: ![request.body, [0; 16]].contains(body) }))
     }
 
     /// Returns the fingerprint of a new child batch, with the first of its anchors that no other child has.

@@ -5,7 +5,7 @@
 //!
 //! | | 0.3 | 0.4 |
 //! |---|---|---|
-//! | storage | all batches are in memory, within the `limits` | as today, but a batch closes when no task waits or can be redriven |
+//! | storage | in memory, within the `limits` | as today, but a batch closes when no task waits or can be redriven |
 //! | results | in memory; a task gets copies | as today, if a task depends on them |
 //! | steps | one step decides on all tasks | as today |
 //! | child batches | refused | accepted, and recognised only by the key of their request |
@@ -46,7 +46,8 @@ impl Batch {
         self.header.is_sealed && self.is_idle() && self.sums().counts.waiting == 0 && self.sums().redrivable == 0
     }
 
-    /// Moves the results of version 0.3 out of memory. `store` receives those that are needed, with the numbers of their tasks.
+    /// Moves the results of version 0.3 out of memory. `store` receives those that are needed, with the numbers of
+    /// their tasks.
     pub(super) fn store_results(&mut self, mut store: impl FnMut(u32, &[u8]) -> StoredResult) {
         for number in 0..self.parts().len() as u32 {
             if let Stage::Ended { task, state, result: Some(HeldResult::Inline(result)) } = &self.part(number).stage {
