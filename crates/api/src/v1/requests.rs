@@ -57,8 +57,8 @@ json_object! {
         /// How long the idempotency key is bound.
         #[schemars(with = "Option<IdempotencyMode>")]
         idempotency_mode: Text<'a> = "idempotencyMode",
-        /// A key of a producer session, for a task with an `idempotencyMode` other than `window`. It keeps a repeated or
-        /// late request from replacing a newer task.
+        /// A key of a producer session, for a task with an `idempotencyMode` other than `window`. It keeps a repeated
+        /// or late request from replacing a newer task.
         session_key: Text<'a> = "sessionKey",
         /// Tasks of the queue with the same ordering key run one after the other.
         #[schemars(length(max = TASK_KEY_BYTES_MAX))]

@@ -36,7 +36,8 @@ async fn a_new_task_lacks_only_its_payload() {
 #[tokio::test]
 async fn an_earlier_task_keeps_its_payload() {
     let server = Running::open().await;
-    let task = |payload| json!({"command": "mail", "payload": payload, "idempotencyKey": "k", "idempotencyMode": "untilEnded"});
+    let task =
+        |text| json!({"command": "mail", "payload": text, "idempotencyKey": "k", "idempotencyMode": "untilEnded"});
     let tasks = json!({"tasks": [task("first"), task("second"), {"command": "a b", "payload": 1}]});
     let response = minimal(&server).post("/tasks/batch", tasks).await;
     assert_eq!(response.header("preference-applied"), APPLIED);

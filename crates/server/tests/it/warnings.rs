@@ -191,8 +191,8 @@ async fn no_change_is_discarded_in_silence() {
     server.stop().await;
 }
 
-/// Goal: with a session key, a late copy of a request replaces no newer task. Another value of that field, which earlier
-/// releases ignored, gets a warning.
+/// Goal: with a session key, a late copy of a request replaces no newer task. Another value of that field, which
+/// earlier releases ignored, gets a warning.
 #[tokio::test]
 async fn a_late_request_replaces_no_newer_change() {
     let server = Running::open().await;
