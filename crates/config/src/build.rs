@@ -69,7 +69,7 @@ impl Reading {
     pub fn configuration(&self) -> Result<Configuration, Refused> {
         let values = &self.values;
         let (mut notices, mut problems) = (self.notices.clone(), self.problems.clone());
-        notices.extend(literals::notices(values));
+        notices.extend(literals::notices(values, &self.tagged_names));
         let access = access::decide(values, &mut notices, &mut problems);
         // An unreadable directory is reported when the server starts.
         let recorded = cluster::recorded_identity(values.text("dataDir").as_ref()).ok().flatten();

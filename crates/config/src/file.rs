@@ -28,7 +28,10 @@ pub(crate) enum Data {
     /// A string.
     Text(String),
     /// A string with a YAML tag of another program, such as `!ENV`. The tag has no effect.
-    Tagged(String),
+    Tagged {
+        tag: String,
+        text: String,
+    },
     /// A number or a boolean, in its original spelling.
     Bare(String),
     List(Vec<Node>),
@@ -86,7 +89,7 @@ fn from_yaml(yaml: MarkedYaml<'_>) -> Result<Node, SyntaxError> {
         YamlData::Representation(text, style, Some(tag))
             if !tag.is_yaml_core_schema() && (style != ScalarStyle::Plain || matches!(plain(&text), Data::Text(_))) =>
         {
-            Data::Tagged(text.into_owned())
+            Data::Tagged { tag: tag.suffix.clone(), text: text.into_owned() }
         }
         YamlData::Representation(text, ScalarStyle::Plain, _) => plain(&text),
         YamlData::Representation(text, ..) => Data::Text(text.into_owned()),
@@ -199,7 +202,7 @@ impl Node {
     pub(crate) fn text(&self, variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<String>, String> {
         Ok(match &self.data {
             Data::Null => None,
-            Data::Text(text) | Data::Tagged(text) => Some(fill_in(text, variable)?),
+            Data::Text(text) | Data::Tagged { text, .. } => Some(fill_in(text, variable)?),
             Data::Bare(text) => Some(text.clone()),
             Data::List(_) | Data::Map(_) => Some(self.json(variable)?.to_string()),
         })
@@ -210,7 +213,7 @@ impl Node {
         // Before a brace or a second pair, the pair is needed.
         let is_needless = |text: &str| text.replace("$$$$", "").replace("$${", "").contains("$$");
         match &self.data {
-            Data::Tagged(text) if !text.contains("${") => {
+            Data::Tagged { text, .. } if !text.contains("${") => {
                 vec![(
                     self.line,
                     "a YAML tag has no effect, so the text after it is the value; for a variable, write ${NAME}",
@@ -225,6 +228,16 @@ impl Node {
         }
     }
 
+    /// Returns the strings with the tag `!ENV`, which other programs replace with the variable of that name.
+    pub(crate) fn tagged_names(&self) -> Vec<String> {
+        match &self.data {
+            Data::Tagged { tag, text } if tag.eq_ignore_ascii_case("env") => vec![text.clone()],
+            Data::List(items) => items.iter().flat_map(Node::tagged_names).collect(),
+            Data::Map(pairs) => pairs.iter().flat_map(|(_, _, value)| value.tagged_names()).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The value as JSON.
     ///
     /// # Errors
@@ -233,7 +246,7 @@ impl Node {
         use serde_json::Value;
         Ok(match &self.data {
             Data::Null => Value::Null,
-            Data::Text(text) | Data::Tagged(text) => Value::String(fill_in(text, variable)?),
+            Data::Text(text) | Data::Tagged { text, .. } => Value::String(fill_in(text, variable)?),
             Data::Bare(text) => serde_json::from_str(text).unwrap_or_else(|_| Value::String(text.clone())),
             Data::List(items) => Value::Array(items.iter().map(|item| item.json(variable)).collect::<Result<_, _>>()?),
             Data::Map(pairs) => {

@@ -8,11 +8,13 @@ use crate::table::{Setting, settings};
 use crate::values::{Origin, Values};
 
 /// Warns of each such value. A credential that is only the name of a variable is a weakness: anyone can guess it.
-pub(crate) fn notices(values: &Values) -> Vec<Notice> {
-    settings().filter(|setting| values.is_given(setting.name)).flat_map(|setting| of_setting(setting, values)).collect()
+/// `tagged_names` has the strings of the file with the tag `!ENV`.
+pub(crate) fn notices(values: &Values, tagged_names: &[String]) -> Vec<Notice> {
+    let given = settings().filter(|setting| values.is_given(setting.name));
+    given.flat_map(|setting| of_setting(setting, values, tagged_names)).collect()
 }
 
-fn of_setting(setting: &Setting, values: &Values) -> Vec<Notice> {
+fn of_setting(setting: &Setting, values: &Values, tagged_names: &[String]) -> Vec<Notice> {
     let given = values.get(setting.name);
     let Some(Value::Text(text) | Value::Secret(text)) = &given.value else { return Vec::new() };
     let (place, origin) = (format!("{} ({})", setting.name, given.origin), &given.origin);
@@ -28,9 +30,23 @@ fn of_setting(setting: &Setting, values: &Values) -> Vec<Notice> {
     }
     let notice = |(is_credential, text): (bool, String)| {
         let bare = unquoted(&text).unwrap_or(&text);
-        let (_, name) = variable_in(bare).filter(|(reference, _)| *reference == bare)?;
+        let is_secret = is_credential && setting.kind.is_secret();
+        if is_secret && matches!(origin, Origin::File(..)) && tagged_names.contains(&text) && is_upper_name(&text) {
+            let told = format!("{place} has the text {text}, because !ENV has no effect; {}", spelling(&text, origin));
+            return Some(Notice::weakness(true, told));
+        }
+        let Some((_, name)) = variable_in(bare).filter(|(reference, _)| *reference == bare) else {
+            // The text can be a real secret, so the warning does not show it.
+            return (is_secret && is_placeholder(bare)).then(|| {
+                Notice::warning(format!(
+                    "{place} has a secret that looks like a variable or a template, but the text itself is the \
+                     secret; {}",
+                    spelling("NAME", origin)
+                ))
+            });
+        };
         let told = format!("{place} has the text {text}, not the value of that variable; {}", spelling(name, origin));
-        let is_weak = is_credential && setting.kind.is_secret() && text[1..] == *name;
+        let is_weak = is_secret && text[1..] == *name;
         Some(if is_weak { Notice::weakness(true, told) } else { Notice::warning(told) })
     };
     texts.into_iter().filter_map(notice).collect()
@@ -80,6 +96,20 @@ fn variable_in(text: &str) -> Option<(&str, &str)> {
     })
 }
 
+fn is_upper_name(text: &str) -> bool {
+    variable_in(&format!("${text}")).is_some_and(|(_, name)| name == text)
+}
+
+/// Whether the text is a template, or a reference to a variable in any case. A single word after `$` is a usual
+/// password, so that form needs an underscore.
+fn is_placeholder(text: &str) -> bool {
+    let between = |open: &str, close: &str| text.strip_prefix(open)?.strip_suffix(close);
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|one| one.is_ascii_alphanumeric() || one == '_');
+    [("{{", "}}"), ("${", "}"), ("$(", ")")].into_iter().any(|(open, close)| between(open, close).is_some())
+        || between("%", "%").is_some_and(is_name)
+        || between("$", "").is_some_and(|name| is_name(name) && name.contains('_'))
+}
+
 fn spelling(name: &str, origin: &Origin) -> String {
     match origin {
         Origin::File(..) => format!("in the configuration file, write ${{{name}}}"),
@@ -95,7 +125,7 @@ mod tests {
     /// Returns whether each notice is a weakness.
     fn weaknesses(variable: &str, value: &str) -> Vec<bool> {
         let values = Inputs { flags: Vec::new(), environment: vec![(variable.into(), value.into())] }.read().values;
-        notices(&values).iter().map(|notice| notice.is_weakness).collect()
+        notices(&values, &[]).iter().map(|notice| notice.is_weakness).collect()
     }
 
     #[test]
@@ -113,6 +143,30 @@ mod tests {
     }
 
     #[test]
+    fn a_secret_that_may_be_a_placeholder_gets_a_warning_without_its_text() {
+        for form in ["$NAME", "{{ NAME }}", "${NAME}", "$(cat NAME)", "%NAME%"] {
+            let text = form.replace("NAME", "vault_name_of_the_secret");
+            let environment = vec![("CODEQ_CLUSTER_SECRET".into(), text.as_str().into())];
+            let notices = notices(&Inputs { flags: Vec::new(), environment }.read().values, &[]);
+            let [notice] = &notices[..] else { panic!("{text}") };
+            assert!(notice.is_warning && !notice.is_weakness && !notice.text.contains("vault_name"), "{notice:?}");
+        }
+    }
+
+    #[test]
+    fn a_secret_that_is_a_name_with_the_tag_env_is_a_weakness() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("codeq.yaml");
+        for (value, expected) in [("!ENV MY_TOKEN", &[true][..]), ("!secret ABCDEF", &[]), ("MY_TOKEN", &[])] {
+            std::fs::write(&path, format!("auth.producer.config:\n  token: {value}\n")).expect("it is written");
+            let flags = vec![("config".into(), path.display().to_string())];
+            let reading = Inputs { flags, environment: Vec::new() }.read();
+            let notices = notices(&reading.values, &reading.tagged_names);
+            assert_eq!(Vec::from_iter(notices.iter().map(|notice| notice.is_weakness)), expected, "{value}");
+        }
+    }
+
+    #[test]
     fn a_variable_in_quotes_is_named() {
         for (variable, value) in [
             ("CODEQ_CLUSTER_SECRET", "\"$A_LONG_NAME_OF_THE_SECRET_OF_THE_CLUSTER\""),
@@ -120,7 +174,7 @@ mod tests {
             ("CODEQ_DATA_DIR", "\"$A_LONG_NAME/data\""),
         ] {
             let values = Inputs { flags: Vec::new(), environment: vec![(variable.into(), value.into())] }.read().values;
-            let [notice] = &notices(&values)[..] else { panic!("{value}") };
+            let [notice] = &notices(&values, &[])[..] else { panic!("{value}") };
             assert!(!notice.is_weakness && notice.text.contains("only a shell expands it"), "{notice:?}");
         }
     }

@@ -49,6 +49,8 @@ pub struct Reading {
     /// Effective values. A setting with an invalid value has its default.
     pub values: Values,
     pub(crate) inferred_dialect: Option<Inferred>,
+    /// The strings of the file that have the tag `!ENV`.
+    pub(crate) tagged_names: Vec<String>,
     pub(crate) notices: Vec<Notice>,
     pub(crate) problems: Vec<String>,
 }
@@ -58,6 +60,7 @@ struct Gathered {
     given: BTreeMap<&'static str, Vec<Given>>,
     broken: Vec<&'static str>,
     codeq: Vec<Used>,
+    tagged_names: Vec<String>,
     notices: Vec<Notice>,
     problems: Vec<String>,
 }
@@ -75,12 +78,12 @@ impl Inputs {
         gathered.notices.extend(opentelemetry::translate(self.variables_of_opentelemetry(), &mut gathered.given));
         let inferred_dialect = gathered.infer_dialect();
         gathered.assume_audience();
-        let Gathered { given, broken, notices, mut problems, .. } = gathered;
+        let Gathered { given, broken, tagged_names, notices, mut problems, .. } = gathered;
         let mut values = Values::choose(given, &broken, &mut problems);
         memory::fit_defaults(&mut values, memory::limit());
         disk::fit_defaults(&mut values);
         crate::webhooks::fit_defaults(&mut values);
-        Reading { values, inferred_dialect, notices, problems }
+        Reading { values, inferred_dialect, tagged_names, notices, problems }
     }
 
     /// Returns the memory budget that the flags and the environment give, or else its default. It opens no file of the
@@ -179,6 +182,7 @@ impl Inputs {
         };
         let doubt = |(line, doubt)| Notice::warning(format!("{}:{line}: {doubt}", path.display()));
         gathered.notices.extend(root.doubts().into_iter().map(doubt));
+        gathered.tagged_names = root.tagged_names();
         let mut walk = Walk { inputs: self, file: path.display().to_string().into(), holds_secret: false, gathered };
         match &root.data {
             Data::Null => {}
