@@ -48,6 +48,32 @@ fn a_profile_that_the_environment_overrides_deletes_nothing() {
     staging.stop();
 }
 
+/// Goal: `--profile staging` does not silently use the token of another tenant from the environment.
+#[test]
+fn a_token_that_the_environment_overrides_gets_a_warning() {
+    let server = MemoryServer::start(&[]);
+    let folder = tempfile::tempdir().unwrap();
+    let token_file = folder.path().join("token");
+    std::fs::write(&token_file, "own\n").unwrap();
+    let profile = format!("[staging]\nendpoints = ['{}']\ntoken-file = '{}'\n", server.url(), token_file.display());
+    std::fs::write(folder.path().join("profiles.toml"), profile).unwrap();
+    let with = |variable, token, line: &str| {
+        let line = format!("{line} --profile staging");
+        let environment = [(variable, token), ("CODEQ_CONFIG_DIR", folder.path().to_str().unwrap())];
+        run(&Vec::from_iter(line.split(' ')), &environment)
+    };
+    let purge = "queue purge mail --yes";
+    for variable in ["CODEQ_TOKEN", "CODEQ_PRODUCER_TOKEN", "CODEQ_TOKEN_FILE"] {
+        let warned = with(variable, "other", purge);
+        assert!(warned.output.contains(&format!("warning: {variable} overrides the token")), "{warned:?}");
+    }
+    for (token, line) in [("own", purge), ("other", &format!("{purge} --token-file {}", token_file.display()))] {
+        let purged = with("CODEQ_TOKEN", token, line);
+        assert!(purged.status != Some(2) && !purged.output.contains("overrides"), "{purged:?}");
+    }
+    server.stop();
+}
+
 /// Goal: `edit` keeps what it does not name, to the last digit. `set` replaces everything, and says what is lost.
 #[test]
 fn a_schedule_loses_nothing_in_silence() {
@@ -57,6 +83,7 @@ fn a_schedule_loses_nothing_in_silence() {
         !said(&server, &format!("schedule set report n 12345678901234567890123 --cron @daily {options}"))
             .contains("warn")
     );
+    assert!(said(&server, "schedule get report n").contains("12345678901234567890123"));
     let fields = "--field timeZone,overlap,task.payload,task.labels,task.retry,task.priority";
     assert_eq!(
         said(&server, &format!("schedule edit report n --every 1h --label b:2 --backoff-max 9s {fields}")),

@@ -12,10 +12,11 @@ use clap::{ArgGroup, Args, Subcommand};
 use client::{AnyRequest, Client, Repeat};
 
 use crate::output;
-use crate::output::table::{cell, cells, columns};
+use crate::output::table::{cell, cells, columns, json_cell};
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::OneQueueArgs;
 use crate::tasks::list::{List, PageArgs};
+use crate::tasks::received::Members;
 use crate::tasks::schedule::definition::DefinitionArgs;
 use crate::tasks::schedule::target::ScheduleArgs;
 
@@ -124,7 +125,9 @@ fn change_state(target: &ScheduleArgs, what: &str) -> ExitCode {
 
 async fn show(client: Client, target: &ScheduleArgs) -> Result<(), CommandError> {
     let answer = client.send(AnyRequest::get(&target.path(""))).await?;
-    target.call.print_as(&answer, |schedule| columns(&rows(schedule)).join("\n"))
+    // The parsed task has rounded its large numbers.
+    let task = answer.json::<Members>()?.get("task").map(|task| json_cell(task)).unwrap_or_default();
+    target.call.print_as(&answer, |schedule| columns(&rows(schedule, task)).join("\n"))
 }
 
 /// The cron expression or the interval of a schedule.
@@ -136,13 +139,13 @@ fn when(schedule: &Schedule<String>) -> String {
 }
 
 /// The lines that describe a schedule. Each run has one.
-fn rows(schedule: &Schedule<String>) -> Vec<Vec<String>> {
+fn rows(schedule: &Schedule<String>, task: String) -> Vec<Vec<String>> {
     let mut rows = vec![
         cells!["queue", schedule.command],
         cells!["schedule", schedule.name],
         cells!["when", format!("{} {}", when(schedule), schedule.time_zone)],
         cells!["missed", schedule.missed],
-        cells!["task", schedule.task],
+        vec!["task".into(), task],
         cells!["runs", schedule.runs],
     ];
     rows.extend(schedule.owner.iter().map(|owner| cells!["owner", owner]));
