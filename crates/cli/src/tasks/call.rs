@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use client::{Answer, Client, Error, Warning};
 use serde::de::DeserializeOwned;
 
-use crate::exit::{NOT_FOUND, status_of};
+use crate::exit::{NOT_FOUND, UNAVAILABLE, status_of};
 use crate::output;
 use crate::output::fields::FieldArgs;
 use crate::output::record::{Format, render};
@@ -46,6 +46,8 @@ pub(crate) enum CommandError {
     Local(anyhow::Error),
     /// Nothing was found.
     NotFound(String),
+    /// The command failed after a part of its work had taken effect.
+    Partial(Box<CommandError>),
 }
 
 impl From<Error> for CommandError {
@@ -87,9 +89,21 @@ pub(crate) fn conclude(work: impl Future<Output = Result<(), CommandError>>) -> 
 }
 
 impl CommandError {
+    /// Records whether the command had an effect before this error. The status of an unavailable server promises that
+    /// it had none.
+    pub(crate) fn after_effect(self, had_effect: bool) -> CommandError {
+        if had_effect { CommandError::Partial(Box::new(self)) } else { self }
+    }
+
     /// Prints the error and returns its exit status.
     fn report(&self) -> ExitCode {
+        self.print();
+        ExitCode::from(self.status())
+    }
+
+    fn print(&self) {
         match self {
+            CommandError::Partial(error) => error.print(),
             CommandError::Local(error) => output::note(&format!("error: {error:#}")),
             CommandError::NotFound(what) => output::note(what),
             CommandError::JsonRequest(error) => output::note(&format!("error: {}", wording::of_json_error(error))),
@@ -100,10 +114,17 @@ impl CommandError {
                 }
             }
         }
+    }
+
+    fn status(&self) -> u8 {
         match self {
-            CommandError::Local(_) => ExitCode::FAILURE,
-            CommandError::NotFound(_) => ExitCode::from(NOT_FOUND),
-            CommandError::Request(error) | CommandError::JsonRequest(error) => ExitCode::from(status_of(error)),
+            CommandError::Local(_) => 1,
+            CommandError::NotFound(_) => NOT_FOUND,
+            CommandError::Request(error) | CommandError::JsonRequest(error) => status_of(error),
+            CommandError::Partial(error) => match error.status() {
+                UNAVAILABLE => 1,
+                status => status,
+            },
         }
     }
 }

@@ -53,6 +53,54 @@ fn a_file_is_checked_first_and_can_be_sent_again() {
     server.stop();
 }
 
+/// Goal: status 3 promises that the command had no effect, so a script may repeat it.
+#[test]
+fn a_file_that_is_partly_accepted_does_not_exit_with_status_3() {
+    let server = MemoryServer::start(&[]);
+    server.line("queue policy set full --max-pending 2");
+    let (create, file) = ("task create full --file - --timeout 1s --ordering-key-column id", "id\n1\n1\n1\n1\n1\n1\n");
+    expect(send(&server, create, file), 1, &["created 2", "line 4: ", "lines 5 to 7: the client has not sent"]);
+    expect(send(&server, create, file), 3, &["created 0"]);
+
+    server.line("queue policy set parts --max-pending 2");
+    let batch = server.line(r#"batch create {"open":true} --field id"#);
+    let add =
+        format!("batch add {} --file - --queue parts --part-size 2 --when-full refuse --timeout 1s", batch.trim());
+    expect(send(&server, &add, file), 1, &["the tasks before line 4 are in the batch"]);
+    expect(send(&server, &add, file), 3, &[]);
+    server.stop();
+}
+
+/// Goal: a corrected record is reported in both modes, and the advice leads to a file that succeeds.
+#[test]
+fn a_corrected_record_is_reported_with_advice_that_works() {
+    let server = MemoryServer::start(&[]);
+    for mode in ["window", "until-ended"] {
+        let create = format!("task create {mode} --file - --idempotency-key-column id --idempotency-mode {mode}");
+        let file = "id,name\n1,Ada\n2,Bob\n3,Cy\n";
+        expect(send(&server, &create, file), 0, &["created 3"]);
+        let id = tasks(&server, mode)[0]["id"].as_str().unwrap().to_owned();
+        let advice = format!("`codeq task edit {id}` and remove the record");
+        let corrected = file.replace("Ada", "Ida").replace("Cy", "Di");
+        expect(send(&server, &create, corrected), 1, &[&advice, "line 4: ", "existed 1, existed with other content 2"]);
+        server.line(&format!(r#"task edit {id} --payload {{"name":"Ida","id":"1"}}"#));
+        expect(send(&server, &create, file.replace("1,Ada\n", "")), 0, &["created 0, existed 2"]);
+        if mode == "until-ended" {
+            expect(send(&server, &create, file.replace("Ada", "Ida")), 0, &["created 0, existed 3"]);
+        }
+    }
+    server.stop();
+}
+
+#[test]
+fn a_time_of_postgresql_is_accepted() {
+    let server = MemoryServer::start(&[]);
+    let create = "task create mail --file - --run-at-column at --dry-run";
+    expect(send(&server, create, "at\n2030-01-05 10:00:00+01\n"), 0, &[r#""runAt":"2030-01-05T10:00:00+01:00""#]);
+    expect(send(&server, create, "at\n2030-01-05 10:00:00\n"), 1, &["is not an RFC 3339 time"]);
+    server.stop();
+}
+
 /// Goal: a guessed encoding and a row that is probably no record are named.
 #[test]
 fn a_doubt_gets_a_warning() {
@@ -62,6 +110,15 @@ fn a_doubt_gets_a_warning() {
     expect(send(&server, "task create mail --file - --dry-run", file), 0, &warnings);
     let joined = "id,size\n1,\"\n2,5\"\n";
     expect(send(&server, "task create mail --file - --dry-run", joined), 0, &["quotes join lines 2 to 3"]);
+    let sheet = r#"[["id","name"],["1","a"]]"#;
+    expect(send(&server, "task create mail --file - --dry-run", sheet), 0, &["looks like the names of columns"]);
+    for flag in ["idempotency", "ordering", "fairness"] {
+        let create = format!("task create mail --file - --dry-run --{flag}-key-column id");
+        for key in ["NULL", "\\N", "#N/A", "1.23457E+15"] {
+            expect(send(&server, &create, format!("id\n7\n{key}\n")), 0, &[&format!("1 of 2 records: {key} looks")]);
+        }
+        assert!(!send(&server, &create, "id\n1e15\nnullable\n").1.contains("warning"));
+    }
     server.stop();
 }
 
@@ -75,6 +132,7 @@ fn a_start_beyond_the_idempotency_window_gets_a_warning() {
         ("mail --run-at-column at --dry-run --idempotency-mode until-ended", None),
         ("mail --delay 2h", None),
         ("brief --delay 2h", Some("which takes 1h")),
+        ("mail --run-at-column at --dry-run", Some("`codeq queue policy set mail --idempotency-window DURATION`")),
     ] {
         let create = format!("task create {flags} --file - --idempotency-key-column id");
         let (status, output) = send(&server, &create, "id,at\n1,\n2,2999-01-01T00:00:00Z\n");

@@ -99,7 +99,7 @@ pub(super) async fn add_lines(client: Client, args: &AddArgs) -> Result<(), Comm
     queues.check_spelling(&client).await;
     let total = lines.len() as u64;
     add_parts(&client, args, lines.into_iter().map(Ok), total).await?;
-    get(client, &args.target).await
+    get(client, &args.target).await.map_err(|error| error.after_effect(total > 0))
 }
 
 /// Adds `total` tasks in as many requests as they need.
@@ -132,7 +132,7 @@ pub(super) async fn add_parts<'a>(
         let body = format!("{{\"tasks\":[{}]{when_full}}}", tasks.join(","));
         let key_of_part = format!("{key}/{sent}");
         let answer = change(client, &target.path("/tasks"), body, &key_of_part).await;
-        let answer = answer.map_err(|error| explain(error, &part, &key))?;
+        let answer = answer.map_err(|error| explain(error, &part, &key).after_effect(sent > 0))?;
         for Warning { field, detail, .. } in answer.warnings() {
             if warned.insert(detail.clone()) {
                 output::note(&format!("warning: {}: {detail}", line_of(&field, &part).unwrap_or(field)));

@@ -61,9 +61,12 @@ pub(super) async fn add_file(args: &AddArgs) -> Result<(), CommandError> {
         return Err(anyhow!("no task was created: {outside}").into());
     }
     add_parts(&client, args, spool.map(|entry| entry.map(line)), total).await?;
-    let after = task_count(&client, &args.target).await?;
-    output::note(&format!("tasks: sent {total}; the batch had {before}, and now has {after}"));
-    get(client, &args.target).await
+    let show = async {
+        let after = task_count(&client, &args.target).await?;
+        output::note(&format!("tasks: sent {total}; the batch had {before}, and now has {after}"));
+        get(client, &args.target).await
+    };
+    show.await.map_err(|error| error.after_effect(total > 0))
 }
 
 /// Counts the tasks of the batch, because the response to a repeated part does not say that it had no effect.

@@ -51,8 +51,8 @@ pub(crate) enum BatchCommand {
     Tasks(TasksArgs),
     /// List all ended tasks of a batch with their results or errors.
     ///
-    /// Exit status 1 if a result is no longer kept. JSON output and --field result also fail for a skipped task, and
-    /// for an included child batch without a result.
+    /// With --field result, the exit status is 1 if a result is missing: it is no longer kept, its task was skipped, or
+    /// an included child batch has none. The table and JSON show that a result is missing, and exit with status 0.
     #[command(after_help = "Example:\n  codeq batch results bat-… --field result")]
     Results(ResultsArgs),
     /// Redrive the dead and failed tasks of a batch and of its child batches.

@@ -65,8 +65,9 @@ pub(crate) fn check(
             progress.show(&format!("checking records: {}{count}", bar.unwrap_or_default()));
         }
     }
-    if let Reader::Table(table) = &reader {
-        table.warnings().for_each(|warning| output::note(&warning));
+    match &reader {
+        Reader::Table(table) => table.warnings().for_each(|warning| output::note(&warning)),
+        Reader::Json(records) => records.warning().iter().for_each(|warning| output::note(warning)),
     }
     ensure!(invalid == 0, "no task was created: {invalid} of {count} records are invalid");
     columns.conclude(count).context("no task was created")?;

@@ -181,8 +181,22 @@ fn doubt_of_windows_1252(bytes: &[u8]) -> Option<usize> {
         [0x81 | 0x8d | 0x8f | 0x90 | 0x9d, ..]
         | [0xc2..=0xc3, 0x80..0xc0, ..]
         | [0xe2, 0x80..=0x82, 0x80..0xc0, ..] => true,
+        [0x82..=0x9f, 0x40..=0xfc, lead, trail, ..] if is_second_of_shift_jis(lead, trail) => true,
         ref rest => rest.get(..FOREIGN_RUN_BYTES).is_some_and(|run| run.iter().all(|byte| *byte >= 0xc0)),
     })
+}
+
+/// Whether two bytes after a possible character of Shift JIS are another one. Most of its first bytes are punctuation
+/// in Windows-1252, so `Žižek` and `“I’m` have the same form.
+fn is_second_of_shift_jis(lead: u8, trail: u8) -> bool {
+    match lead {
+        // These are …ŠŽ’”–—šœž, which occur within Western text. ‚ƒ†‡ˆ‰‹˜› do not follow them there.
+        0x85 | 0x8a | 0x8e | 0x92 | 0x94 | 0x96 | 0x97 | 0x9a | 0x9c | 0x9e => {
+            matches!(trail, 0x82 | 0x83 | 0x86..=0x89 | 0x8b | 0x98 | 0x9b)
+        }
+        0x82..=0x9f => (0x40..=0xfc).contains(&trail) && trail != b'|',
+        _ => false,
+    }
 }
 
 impl<R: Read> BufRead for Text<R> {

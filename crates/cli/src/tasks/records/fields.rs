@@ -11,6 +11,9 @@ use crate::output::table::shortened;
 use crate::tasks::received::Members;
 use crate::tasks::records::args::RecordArgs;
 
+/// What databases and spreadsheets export in the place of a missing value.
+const MISSING_VALUES: [&str; 3] = ["NULL", "\\N", "#N/A"];
+
 /// The fields that differ between the tasks of a file.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Fields {
@@ -26,6 +29,8 @@ pub(crate) struct Columns<'a> {
     /// For each column, the number of records that have it, and of those with a value in it.
     present: [u64; 4],
     filled: [u64; 4],
+    /// For each column of keys, the number of keys that an export has probably damaged, and the first of them.
+    damaged: [Option<(u64, String)>; 3],
     /// The names in the first record, for the error about an absent column.
     first_names: Option<Vec<String>>,
 }
@@ -35,7 +40,7 @@ impl<'a> Columns<'a> {
         let [ordering, fairness, run_at] =
             [&args.ordering_key_column, &args.fairness_key_column, &args.run_at_column].map(Option::as_deref);
         let names = [idempotency_key, ordering, fairness, run_at];
-        Columns { names, present: [0; 4], filled: [0; 4], first_names: None }
+        Columns { names, present: [0; 4], filled: [0; 4], damaged: Default::default(), first_names: None }
     }
 
     pub(crate) fn are_given(&self) -> bool {
@@ -59,7 +64,13 @@ impl<'a> Columns<'a> {
             values[index] = text(&members, name)?;
             self.filled[index] += u64::from(values[index].is_some());
         }
+        for (damaged, key) in self.damaged.iter_mut().zip(&values) {
+            if let Some(key) = key.as_ref().filter(|key| damage(key).is_some()) {
+                damaged.get_or_insert_with(|| (0, key.clone())).0 += 1;
+            }
+        }
         let [idempotency_key, ordering_key, fairness_key, run_at] = values;
+        let run_at = run_at.map(with_whole_offset);
         match self.names[0].filter(|_| idempotency_key.is_none()) {
             Some(name) if members.contains_key(name) => Err(format!("the idempotency key in {name:?} is empty")),
             Some(name) => Err(format!("the record has no {name:?}; the first record has {names:?}")),
@@ -67,7 +78,7 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Refuses a column that none of the `count` records has, and warns about empty cells.
+    /// Refuses a column that none of the `count` records has, and warns about empty cells and damaged keys.
     pub(super) fn conclude(&self, count: u64) -> anyhow::Result<()> {
         let Some(known) = &self.first_names else { return Ok(()) };
         for ((name, present), filled) in self.names.iter().zip(self.present).zip(self.filled) {
@@ -75,6 +86,16 @@ impl<'a> Columns<'a> {
             anyhow::ensure!(present > 0, "no record has the column {name:?}; the first one has {known:?}");
             if let empty @ 1.. = count - filled {
                 output::note(&format!("warning: {name:?} is empty in {empty} of {count} records"));
+            }
+        }
+        for (name, damaged) in self.names.iter().zip(&self.damaged) {
+            if let (Some(name), Some((keys, first))) = (name, damaged)
+                && let Some(what) = damage(first)
+            {
+                output::note(&format!(
+                    "warning: {name:?} has a doubtful key in {keys} of {count} records: {first} looks like {what}. \
+                     Records with the same text share one key"
+                ));
             }
         }
         Ok(())
@@ -117,6 +138,23 @@ impl Fields {
         ];
         setters.into_iter().fold(task, |task, (value, set)| value.iter().fold(task, |task, value| set(task, value)))
     }
+}
+
+/// Describes a key that an export has probably written in the place of the real one.
+fn damage(key: &str) -> Option<&'static str> {
+    let is_number = |text: &str| !text.is_empty() && text.chars().all(|char| matches!(char, '0'..='9' | '.' | ','));
+    if MISSING_VALUES.iter().any(|word| key.eq_ignore_ascii_case(word)) {
+        Some("a missing value")
+    } else {
+        let (digits, exponent) = key.split_once("E+").or_else(|| key.split_once("e+"))?;
+        (is_number(digits) && is_number(exponent)).then_some("a number that a spreadsheet has rounded")
+    }
+}
+
+/// Converts a time whose offset has only hours, as PostgreSQL writes it, to RFC 3339. Other text is unchanged.
+fn with_whole_offset(time: String) -> String {
+    let whole = format!("{}:00", time.replacen(' ', "T", 1));
+    if api::time::parse(&whole).is_some() { whole } else { time }
 }
 
 /// Returns a string without surrounding white space, or a number as it is written. An empty member has no text.

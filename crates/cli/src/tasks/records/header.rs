@@ -48,6 +48,12 @@ pub(super) fn header_line(rows: &[Row], named: &[&str]) -> anyhow::Result<Option
             rows[0].line
         );
     }
+    if let Some(Row { line: other, .. }) = narrow_header(&rows[..=index], named) {
+        bail!(
+            "the header can be line {other}, which lacks the names of some columns, or line {line} below a title; \
+             name all columns, or give --header-line {line}"
+        );
+    }
     let after_title = line_after_only_gap(&rows[index..]);
     let is_rival = |(at, row): &(usize, &Row)| {
         (is_wide(row) || row.filled() >= first.filled())
@@ -73,6 +79,15 @@ pub(super) fn header_line(rows: &[Row], named: &[&str]) -> anyhow::Result<Option
          --header-line {line} if it is the header, or --columns if the table has none"
     );
     Ok(Some(*line))
+}
+
+/// Returns a row that would be skipped as a title, although it can be a header with unnamed columns. `rows` ends with
+/// the first wide row. No empty row separates the two, and they have the same number of cells.
+fn narrow_header<'a>(rows: &'a [Row], named: &[&str]) -> Option<&'a Row> {
+    let adjacent = |row: &Row, next: &Row| row.last_line() + 1 == next.line && row.cells.len() == next.cells.len();
+    let block = rows.chunk_by(adjacent).next_back()?;
+    (1..block.len())
+        .find_map(|at| Some(&block[at - 1]).filter(|row| row.filled() > 1 && row.is_header(&block[at..], named)))
 }
 
 /// Returns the line below the only empty rows of a table, if they can separate a title from a header with records.
@@ -143,7 +158,7 @@ fn differs_in_kind(cell: &str, values: &[&str]) -> bool {
 }
 
 /// Whether a cell is a number, a date, a UUID, an address or JSON.
-fn looks_like_data(cell: &str) -> bool {
+pub(super) fn looks_like_data(cell: &str) -> bool {
     let digits = cell.bytes().filter(u8::is_ascii_digit).count();
     let is_email = cell.split_once('@').is_some_and(|(name, host)| !name.is_empty() && host.contains('.'));
     let is_hex_id = cell.len() >= HEX_ID_CHARS_MIN && cell.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');

@@ -8,6 +8,7 @@ use anyhow::{anyhow, bail, ensure};
 use serde_json::value::RawValue;
 
 use crate::tasks::received::Members;
+use crate::tasks::records::header::looks_like_data;
 use crate::tasks::records::{RECORD_BYTES_MAX, Record, too_large};
 
 /// Number of levels of an object in which a list of records is sought.
@@ -23,11 +24,22 @@ pub(super) struct JsonRecords<R> {
     is_detected: bool,
     line: u64,
     count: u64,
+    /// The line of the first record, if it can be the header of a table whose rows are arrays.
+    header_line: Option<u64>,
 }
 
 impl<R: BufRead> JsonRecords<R> {
     pub(super) fn new(text: R, is_array: bool, is_detected: bool) -> JsonRecords<R> {
-        JsonRecords { text, is_array, is_detected, line: 1, count: 0 }
+        JsonRecords { text, is_array, is_detected, line: 1, count: 0, header_line: None }
+    }
+
+    /// Names a first record that is probably a header. Call it after the last record.
+    pub(super) fn warning(&self) -> Option<String> {
+        let line = self.header_line.filter(|_| self.count > 1)?;
+        Some(format!(
+            "warning: line {line}: the first record looks like the names of columns, but becomes a task unless you \
+             remove it"
+        ))
     }
 
     pub(super) fn next_record(&mut self) -> anyhow::Result<Option<Record>> {
@@ -38,6 +50,9 @@ impl<R: BufRead> JsonRecords<R> {
         let line = self.line;
         let json = self.value()?;
         self.count += 1;
+        if self.is_detected && self.count == 1 && json.as_deref().is_ok_and(is_list_of_names) {
+            self.header_line = Some(line);
+        }
         if let Ok(json) = &json
             && self.is_detected
             && !self.is_array
@@ -186,6 +201,11 @@ fn path_of_list(members: &Members, is_alone: bool, depth: usize) -> Option<Strin
             Some(format!("{name}.{inner}"))
         }
     })
+}
+
+fn is_list_of_names(json: &RawValue) -> bool {
+    let names: Vec<String> = serde_json::from_str(json.get()).unwrap_or_default();
+    !names.is_empty() && !names.iter().any(|name| looks_like_data(name))
 }
 
 /// Whether JSON begins like an array of objects.

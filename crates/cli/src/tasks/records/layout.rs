@@ -25,6 +25,8 @@ pub(super) struct Layout {
 impl Layout {
     /// `head` is the start of the text. `named` has the columns that flags name.
     pub(super) fn detect(head: &str, args: &RecordArgs, named: &[&str]) -> anyhow::Result<Layout> {
+        // Each of several joined files can begin with a byte-order mark.
+        let head = &head.replace("\n\u{feff}", "\n");
         let delimiter = args.delimiter.or((args.format == Some(FileFormat::Tsv)).then_some(b'\t'));
         let declared = declared_delimiter(head);
         let start = args.header_line.unwrap_or(1 + u64::from(declared.is_some()));

@@ -22,6 +22,8 @@ pub(super) struct Table<R> {
     /// Whether a space follows each delimiter of the header. That space is then no part of a cell.
     is_spaced: bool,
     outliers: Outliers,
+    /// The number of records that have been read.
+    count: u64,
     /// The first and the last line of the first row whose lines would also be rows of their own.
     first_joined: Option<(u64, u64)>,
 }
@@ -43,6 +45,7 @@ impl<R: BufRead> Table<R> {
             cells: StringRecord::new(),
             is_spaced: false,
             outliers: Outliers::default(),
+            count: 0,
             first_joined: None,
         };
         if has_header {
@@ -81,8 +84,20 @@ impl<R: BufRead> Table<R> {
     pub(super) fn next_record(&mut self) -> anyhow::Result<Option<Record>> {
         let Some(line) = self.next_row()? else { return Ok(None) };
         self.outliers.add(line, &self.cells);
-        let json = self.check_joined_lines(line).and_then(|()| self.object());
+        let json = self.check_footer().and_then(|()| self.check_joined_lines(line)).and_then(|()| self.object());
+        self.count += 1;
         Ok(Some(Record { line, json }))
+    }
+
+    /// Notices the number of rows that a database shell prints below them.
+    fn check_footer(&self) -> Result<(), String> {
+        let words = self.cells.as_slice().trim().strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+        match words.and_then(|words| words.split_once(' ')) {
+            Some((count, "row" | "rows" | "row affected" | "rows affected")) if count.parse() == Ok(self.count) => {
+                Err("the row is the footer of a database shell; remove it, or export the table as CSV".into())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Notices two stray quotes in one column, which join the rows between them into a valid one.

@@ -91,6 +91,15 @@ fn a_header_that_shows_itself_needs_no_flag() {
 }
 
 #[test]
+fn western_punctuation_does_not_pass_for_shift_jis() {
+    for name in ["Žižek", "Šiška", "“I’m here”", "rock’n’roll", "„A“ und “B”—C", "“L’été”"]
+    {
+        let text = format!("name\n{name}\n");
+        assert_eq!(payloads(WINDOWS_1252.encode(&text).0, &RecordArgs::default()), [json!({"name": name}).to_string()]);
+    }
+}
+
+#[test]
 fn only_a_final_end_mark_is_dropped() {
     for end in ["\u{1a}", "\r\n\u{1a}", "\r\n\u{1a}\u{1a}\r\n"] {
         for (text, record) in [("id\n1\u{1a}2", r#"{"id":"1\u001a2"}"#), ("[7]", "7"), ("{}", "{}")] {
@@ -160,6 +169,11 @@ fn a_refusal_names_its_cause() {
         (b"a,b\n1,\"x\n2,\"y\"\n", "line 2: a quote is not closed"),
         (b"a,b\n1,Zo\xc3\xab\n2,Zo\xeb\n", "line 3: the text is not valid UTF-8"),
         (b"a,b\n1,Zo\xeb\n2,Zo\xc3\xab\n", "line 3: the text is neither"),
+        (b"id,name\n1,\x8eR\x93c\n", "--encoding"),
+        (b"id,name\n2,\x93c\x92\x86\n", "--encoding"),
+        (b"id\n1\n2\n(2 rows)\n", "line 4: the row is the footer"),
+        (b"id,name,,,\n1,Ada,,,\nx,Bob,late,call,again\n3,Cy,1,2,3\n4,Di,4,5,6\n", "the header can be line 1"),
+        (b"\xef\xbb\xbfid,name\n1,a\n\xef\xbb\xbfid,name\n2,b\n", "line 3: the row repeats the header"),
         (b"a,b\n1,\xc8\xe2\xe0\xed\n", "--encoding"),
     ] {
         let error = read(input, &RecordArgs::default()).unwrap_err();

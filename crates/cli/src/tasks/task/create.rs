@@ -157,6 +157,11 @@ impl CreateArgs {
         self.idempotency_key_column.is_some() && self.idempotency_mode.as_deref().is_none_or(|mode| mode == "window")
     }
 
+    /// Whether the server returns the existing task of a key without comparing its content.
+    pub(super) fn has_keys_until_ended(&self) -> bool {
+        self.idempotency_mode.as_deref() == Some("until-ended")
+    }
+
     pub(super) fn task(&self, payload: &RawValue) -> Result<NewTask, client::Error> {
         let mut task = self.options.add_to(NewTask::new(&self.command, payload)?);
         if let Some(delay) = self.delay {

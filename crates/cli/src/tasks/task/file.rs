@@ -3,11 +3,12 @@
 //! The tasks are sent in parts, and a part has all its results before the next one starts. After a record has failed,
 //! no later one of its ordering key is sent. So a repetition of the command keeps the order.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use base::Millis;
-use client::{Client, Code, Error, NewTask};
+use client::{Client, Code, Error, NewTask, Task};
 use config::kinds::show_duration;
 use serde_json::json;
 
@@ -18,6 +19,7 @@ use crate::output::record::Format;
 use crate::remote::tokens::Side;
 use crate::remote::wording;
 use crate::tasks::call::CommandError;
+use crate::tasks::received::is_same_json;
 use crate::tasks::records::check::{check, show_first};
 use crate::tasks::records::fields::Columns;
 use crate::tasks::records::limits::Limits;
@@ -38,6 +40,8 @@ struct Counts {
     /// The key has a task with other content.
     differ: u64,
     failed: u64,
+    /// The lines that no server has accepted, by the text of their error. An outage gives many lines the same one.
+    unavailable: BTreeMap<String, Vec<u64>>,
 }
 
 pub(super) async fn create(args: &CreateArgs) -> Result<(), CommandError> {
@@ -60,7 +64,7 @@ pub(super) async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     let _notice = Notice::new(format!("a part of the tasks may exist; {repetition}"));
     let (total, mut counts) = (spool.total, Counts::default());
     let sent = send(&client, args, spool, &mut counts).await;
-    let Counts { created, existed, differ, failed } = counts;
+    let Counts { created, existed, differ, failed, .. } = counts;
     let others = [("existed with other content", differ), ("failed", failed), ("not sent", total - counts.all())];
     let others = others.iter().filter(|(_, count)| *count > 0).map(|(what, count)| format!(", {what} {count}"));
     let summary = format!("tasks: created {created}, existed {existed}{}", others.collect::<String>());
@@ -72,7 +76,7 @@ pub(super) async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     if created + existed + differ < total && created + existed > 0 {
         output::note(&format!("note: {repetition}"));
     }
-    sent?;
+    sent.map_err(|error| error.after_effect(created + existed > 0))?;
     match differ + failed {
         0 => Ok(()),
         missing => Err(anyhow!("{missing} of {total} records were not accepted").into()),
@@ -94,8 +98,10 @@ fn check_file(args: &CreateArgs, limits: &Limits) -> anyhow::Result<Spool> {
         output::note(&format!(
             "warning: line {line}: the task becomes ready after its idempotency key has expired, which takes {} \
              unless the server has another queue.idempotencyWindow. Sending the file again after that creates the \
-             task twice; to bind each key until its task has ended, give --idempotency-mode until-ended",
-            show_duration(Millis(limits.idempotency_window_ms))
+             task twice. Before you create such tasks, set a longer window with `codeq queue policy set {} \
+             --idempotency-window DURATION`",
+            show_duration(Millis(limits.idempotency_window_ms)),
+            args.command
         ));
     }
     Ok(spool)
@@ -110,7 +116,8 @@ async fn send(client: &Client, args: &CreateArgs, mut spool: Spool, counts: &mut
     let Some(first) = spool.next().transpose()? else { return Ok(()) };
     let key = first.fields.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
     let result = create_first(client, task_of(args, &first)?, &key).await;
-    if let Some(error) = counts.add(first.line, result, args.call.format()) {
+    if let Some(error) = counts.add(&first, result, args) {
+        counts.print_unavailable();
         return Err(stopped(first.line, error));
     }
     // A task with other content exists, so it leaves no gap.
@@ -129,15 +136,19 @@ async fn send(client: &Client, args: &CreateArgs, mut spool: Spool, counts: &mut
             && let Some(entry) = spool.next().transpose()?
         {
             bytes += entry.json.get().len();
-            tickets.push((entry.line, producer.send(task_of(args, &entry)?).await));
+            let ticket = producer.send(task_of(args, &entry)?).await;
+            tickets.push((entry, ticket));
         }
         let (count, mut last_line, mut errors) = (tickets.len(), 0, Vec::new());
-        for (line, ticket) in tickets {
-            let result = ticket.await.map(|created| (created.task.id, created.is_replayed));
-            errors.extend(counts.add(line, result, args.call.format()));
-            last_line = line;
+        for (entry, ticket) in tickets {
+            let result = ticket.await.map(|created| (created.task, created.is_replayed));
+            errors.extend(counts.add(&entry, result, args));
+            last_line = entry.line;
         }
-        let outage = errors.iter().position(|error| error.problem().is_none());
+        counts.print_unavailable();
+        // An unknown outcome decides the exit status, because the other errors promise that a task does not exist.
+        let unknown = errors.iter().position(|error| !error.is_definite());
+        let outage = unknown.or_else(|| errors.iter().position(|error| error.problem().is_none()));
         if let Some(index) = outage.or((errors.len() == count && counts.all() < spool.total).then_some(0)) {
             return Err(stopped(last_line, errors.swap_remove(index)));
         }
@@ -155,13 +166,19 @@ impl Counts {
         self.created + self.existed + self.differ + self.failed
     }
 
-    /// Counts and prints a result: the ID of the task and whether it existed. Returns the error of a failed task.
-    fn add(&mut self, line: u64, result: Result<(String, bool), Error>, format: Format<'_>) -> Option<Error> {
+    /// Counts and prints a result: the task and whether it existed. Returns the error of a failed task.
+    fn add(&mut self, entry: &Entry, result: Result<(Task, bool), Error>, args: &CreateArgs) -> Option<Error> {
+        let line = entry.line;
+        let differs = |task: &Task| task.payload.as_ref().is_some_and(|payload| !is_same_json(payload, &entry.json));
         match result {
-            Ok((id, existed)) => {
+            Ok((task, true)) if args.has_keys_until_ended() && differs(&task) => {
+                self.add_conflict(line, &task.id);
+                None
+            }
+            Ok((Task { id, .. }, existed)) => {
                 *(if existed { &mut self.existed } else { &mut self.created }) += 1;
                 let item = || json!({"line": line, "id": id, "existed": existed}).to_string();
-                match format {
+                match args.call.format() {
                     Format::Table => {}
                     Format::Json => output::data(&item()),
                     Format::Fields(fields) => output::data(&fields.line(&item())),
@@ -169,19 +186,45 @@ impl Counts {
                 None
             }
             Err(error) if error.is(Code::IdempotencyConflict) => {
-                self.differ += 1;
-                let id = error.problem().and_then(|problem| problem.task_id.as_deref()).unwrap_or("ID");
-                output::note(&format!(
-                    "error: line {line}: the idempotency key has a task with other content, which is unchanged; change \
-                     it with `codeq task edit {id}`, or give the record a new key"
-                ));
+                let id = error.problem().and_then(|problem| problem.task_id.as_deref());
+                self.add_conflict(line, id.unwrap_or("ID"));
                 None
             }
             Err(error) => {
                 self.failed += 1;
-                output::note(&format!("error: line {line}: {}", wording::of_error(&error)));
+                match (&error, wording::of_error(&error)) {
+                    (Error::Unavailable(_), text) => self.unavailable.entry(text).or_default().push(line),
+                    (_, text) => output::note(&format!("error: line {line}: {text}")),
+                }
                 Some(error)
             }
         }
     }
+
+    fn add_conflict(&mut self, line: u64, id: &str) {
+        self.differ += 1;
+        // Within its window, a key stays bound to the first request, also after an edit of the task.
+        output::note(&format!(
+            "error: line {line}: the idempotency key was used for a task with other content, which is unchanged. To \
+             correct that task, use `codeq task edit {id}` and remove the record from the file; to create another \
+             task, give the record a new key"
+        ));
+    }
+
+    fn print_unavailable(&mut self) {
+        let mut errors = Vec::from_iter(std::mem::take(&mut self.unavailable));
+        errors.sort_by_key(|(_, lines)| lines[0]);
+        for (text, lines) in errors {
+            output::note(&format!("error: {}: {text}", ranges(&lines)));
+        }
+    }
+}
+
+/// Formats ascending line numbers, as in `lines 3, 5 to 9`.
+fn ranges(lines: &[u64]) -> String {
+    let ranges = lines.chunk_by(|line, next| line + 1 == *next).map(|range| match range {
+        [first, .., last] => format!("{first} to {last}"),
+        _ => range[0].to_string(),
+    });
+    format!("{} {}", if lines.len() == 1 { "line" } else { "lines" }, Vec::from_iter(ranges).join(", "))
 }

@@ -85,7 +85,7 @@ pub(crate) async fn create(
                     match payload.and_then(|payload| task(&payload).map_err(|why| why.to_string())) {
                         Ok(task) if std::mem::take(&mut is_first) => {
                             match create_first(&client, task, &client::idempotency_key()).await {
-                                Ok((id, _)) => print_id(&id, format),
+                                Ok((created, _)) => print_id(&created.id, format),
                                 Err(why) => failures.add_request(number, &why)?,
                             }
                         }
@@ -135,11 +135,11 @@ impl Failures {
 
 /// Creates a task with a request of its own, and prints the warnings. They hold for all lines, which share their
 /// options. Returns the ID of the task, and whether it existed.
-pub(super) async fn create_first(client: &Client, task: NewTask, key: &str) -> Result<(String, bool), Error> {
+pub(super) async fn create_first(client: &Client, task: NewTask, key: &str) -> Result<(Task, bool), Error> {
     let body = serde_json::to_vec(&task.idempotency_key(key)).expect("a task is JSON");
     let answer = client.send(AnyRequest::post("/v1/codeq/tasks", body, Repeat::Always)).await?;
     print_warnings(&answer);
-    Ok((answer.json::<Task>()?.id, answer.is_replayed))
+    Ok((answer.json()?, answer.is_replayed))
 }
 
 fn print_id(id: &str, format: Format<'_>) {
