@@ -29,6 +29,7 @@ type system struct {
 
 var systems = []system{
 	{"codeq", codeqLoad, true},
+	{"codeq-go", codeqGoLoad, true},
 	{"codeq-batch", codeqBatchLoad, true},
 	{"codeq-streams", codeqStreamsLoad, true},
 	{"codeq-sdk", codeqSDKLoad, true},
@@ -216,7 +217,7 @@ func report(run []string, results map[string][]*outcome, rounds int) {
 	}
 	table(rows)
 
-	for _, ours := range []string{"codeq", "codeq-batch", "codeq-streams", "codeq-sdk"} {
+	for _, ours := range []string{"codeq", "codeq-go", "codeq-batch", "codeq-streams", "codeq-sdk"} {
 		if results[ours] == nil {
 			continue
 		}

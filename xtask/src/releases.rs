@@ -1,4 +1,4 @@
-//! Builds the program of each release once, without optimisation, and keeps it by its commit.
+//! Builds the program of each release once, and keeps it by its commit.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,17 +20,27 @@ const SHARED: [(&str, &str); 3] = [
     ("crates/cli/Cargo.toml", "[target.'cfg(all())'.dependencies]"),
 ];
 
-/// Returns the program of a release, and builds it from git if the build folder lacks it.
+/// Returns the program of a release without optimisation, and builds it from git if the build folder lacks it.
 pub(crate) fn program(release: &Release) -> Result<PathBuf> {
-    let (Release { version, commit, .. }, program) = (release, release.program(None));
+    kept_or_built(release, release.program(None), "debug", &[])
+}
+
+/// Like [`program`], as `cargo build --release` builds it.
+pub(crate) fn optimised(release: &Release) -> Result<PathBuf> {
+    kept_or_built(release, release.program(None).with_file_name("codeq-optimised"), "release", &["--release"])
+}
+
+fn kept_or_built(release: &Release, program: PathBuf, profile: &str, options: &[&str]) -> Result<PathBuf> {
+    let Release { version, commit, .. } = release;
     if program.exists() {
         return Ok(program);
     }
     println!("building version {version} from commit {commit}");
     let folder = Folder::new(&format!("release-{commit}"))?;
-    let status = released_cargo(release, &folder.0)?.args(["build", "--quiet", "--bin", "codeq"]).status();
+    let status =
+        released_cargo(release, &folder.0)?.args(["build", "--quiet", "--bin", "codeq"]).args(options).status();
     ensure!(status.context("cannot run cargo")?.success(), "version {version} does not build");
-    let built = folder.within("debug/codeq");
+    let built = folder.within(profile).join("codeq");
     let named = printed(Command::new(&built).arg("--version"))?;
     ensure!(named.contains(version), "the program of version {version} reports {named}");
     // A rename, so that an interrupted run leaves no partial program.

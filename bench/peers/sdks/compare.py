@@ -2,25 +2,19 @@
 
 from __future__ import annotations
 
-import argparse
 import ctypes
-import os
-import signal
 import statistics
-import subprocess
-import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from libraries import BUILDS, LIBRARIES, Library
+from running import build, note, parse_options, run_main, start_program
 from servers import Failure, Server, start_server
 
-HERE = Path(__file__).resolve().parent
-CHECKOUT = HERE.parents[2]
 CREATES = 2_000
 """Number of measured creates."""
 WARM_UP_CREATES_MAX = 10_000
@@ -44,14 +38,10 @@ Rounds = dict[str, list[Figures]]
 
 def main() -> None:
     """Builds the programs, runs the rounds and prints the table."""
-    options = parse_options()
-    folder = options.folder.resolve()
+    options = parse_options(__doc__, list(BUILDS), rounds=3)
+    folder = options.folder
     for language in options.languages:
-        (folder / language).mkdir(parents=True, exist_ok=True)
-        if not options.no_build:
-            note(f"building {language}")
-            environment = {**os.environ, "CHECKOUT": str(CHECKOUT), "PROGRAMS": str(HERE / language)}
-            subprocess.run(["bash", "-ec", BUILDS[language]], cwd=folder / language, env=environment, stdout=sys.stderr, check=True)
+        build(language, options)
     if options.build_only:
         return
 
@@ -62,7 +52,7 @@ def main() -> None:
         if each.language in options.languages
     ]
     rounds: Rounds = {library.name: [] for library in libraries}
-    for number in range(options.rounds or (1 if options.quick else 3)):
+    for number in range(options.rounds):
         # Every second round runs backwards, so that a drift of the machine's speed favours no library.
         for library in libraries[:: -1 if number % 2 else 1]:
             with tempfile.TemporaryDirectory(dir=folder) as data, start_server(library, options.codeq, Path(data)) as server:
@@ -72,34 +62,11 @@ def main() -> None:
     print(tables(libraries, rounds))
 
 
-def parse_options() -> argparse.Namespace:
-    """Reads the command line."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    add = parser.add_argument
-    add("languages", nargs="*", metavar="LANGUAGE", help=f"{', '.join(BUILDS)} (default: all); name go too for Java's ratio")
-    add("--codeq", type=Path, default=CHECKOUT / "target/release/codeq", help="the server (default: target/release/codeq)")
-    add("--folder", type=Path, default=CHECKOUT / "target/peers", help="folder for programs and data (default: target/peers)")
-    add("--rounds", type=int, help="number of rounds (default: 3)")
-    add("--quick", action="store_true", help="run one round with a fifth of the tasks; Java does not get warm")
-    building = parser.add_mutually_exclusive_group()
-    building.add_argument("--build-only", action="store_true", help="install and build the programs, and measure nothing")
-    building.add_argument("--no-build", action="store_true", help="use the programs of an earlier run")
-    options = parser.parse_args()
-    options.languages = options.languages or list(BUILDS)
-    if unknown := set(options.languages) - set(BUILDS):
-        parser.error(f"unknown language {unknown.pop()}; choose from {', '.join(BUILDS)}")
-    if options.rounds is not None and options.rounds < 1:
-        parser.error("--rounds must be at least 1")
-    if not options.build_only and not options.codeq.is_file():
-        parser.error(f"{options.codeq} does not exist; run `cargo build --release`, or name the server with --codeq")
-    return options
-
-
 def measure(library: Library, server: Server, folder: Path, creates: int) -> Figures:
     """Measures the producer, fills the queue, and measures the worker."""
     if library.whole_mode:
         return measure_whole(library, server, folder)
-    with start_program(library, "create", server, folder) as producer:
+    with start_program(f"{library.command} create", server, folder) as producer:
 
         def create(count: int) -> None:
             assert producer.stdin and producer.stdout
@@ -119,7 +86,7 @@ def measure(library: Library, server: Server, folder: Path, creates: int) -> Fig
         if server.unfinished() != total:
             raise Failure(f"{library.name} has {server.unfinished()} tasks instead of {total}")
 
-    with start_program(library, "work", server, folder) as worker:
+    with start_program(f"{library.command} work", server, folder) as worker:
 
         def work_until(left: int, seconds: float) -> tuple[int, float, float]:
             end = time.monotonic() + seconds
@@ -139,8 +106,8 @@ def measure(library: Library, server: Server, folder: Path, creates: int) -> Fig
 def measure_whole(library: Library, server: Server, folder: Path) -> Figures:
     """Measures the time from the first creation to the last result, while the worker runs."""
     with (
-        start_program(library, "work", server, folder) as worker,
-        start_program(library, library.whole_mode, server, folder) as client,
+        start_program(f"{library.command} work", server, folder) as worker,
+        start_program(f"{library.command} {library.whole_mode}", server, folder) as client,
     ):
 
         def run(count: int) -> tuple[float, float, float]:
@@ -152,23 +119,6 @@ def measure_whole(library: Library, server: Server, folder: Path) -> Figures:
 
         (_, *before), (seconds, *after) = run(library.warm_up), run(library.backlog)
     return Figures(library.backlog / seconds, *((end - start) / library.backlog for start, end in zip(before, after, strict=True)))
-
-
-@contextmanager
-def start_program(library: Library, mode: str, server: Server, folder: Path) -> Iterator[subprocess.Popen[str]]:
-    """Runs the program of a library, and ends it and its children after the block."""
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("CODEQ_")}
-    environment |= {**server.environment, "PYTHONPATH": str(CHECKOUT / "sdks/python/src")}
-    command = [*library.command.split(), mode]
-    pipe = subprocess.PIPE
-    with subprocess.Popen(
-        command, cwd=folder, env=environment, stdin=pipe, stdout=pipe, text=True, start_new_session=True
-    ) as process:
-        try:
-            yield process
-        finally:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
 
 
 def processor_time(pid: int) -> float:
@@ -209,15 +159,5 @@ def cells(figures: Figures) -> list[str]:
     return [f"{figure:,.0f}" for figure in vars(figures).values()]
 
 
-def note(text: str) -> None:
-    """Reports progress on the standard error."""
-    print(text, file=sys.stderr, flush=True)
-
-
 if __name__ == "__main__":
-    # As an exception, SIGTERM ends the servers and programs too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        main()
-    except (Failure, subprocess.CalledProcessError, FileNotFoundError) as error:
-        sys.exit(f"compare.py: {error}")
+    run_main(main)

@@ -149,6 +149,6 @@ BUILDS = {
         rm -rf classes
         mvn --quiet --file "$CHECKOUT/sdks/java" -Dmaven.test.skip package
         cp "$CHECKOUT"/sdks/java/target/codeq-*.jar codeq.jar
-        javac -cp codeq.jar -d classes "$PROGRAMS/WithCodeq.java"
+        javac -cp codeq.jar -d classes "$PROGRAMS"/*.java
     """,
 }

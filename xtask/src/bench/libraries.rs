@@ -1,4 +1,4 @@
-//! Compares the SDKs, and Celery on codeq, with other libraries. `bench/peers/sdks/compare.py` does the work.
+//! Compares the SDKs, and Celery on codeq, with other libraries. The scripts in `bench/peers/sdks` do the work.
 
 use std::process::{Command, Stdio};
 
@@ -10,13 +10,23 @@ use crate::programs::{PYTHON, install};
 use crate::repository::output;
 use crate::sdks::install_languages;
 
+pub(super) fn application(bench: &Bench) -> Result<String> {
+    install_languages()?;
+    Ok(format!(
+        "### What an application gets\n\n\
+         Tasks per second of [one process](../bench/peers/README.md#applications) with 64 producers and 64 \
+         handlers, on one node. Each call creates\none task of 1 KB. Medians of five rounds.\n\n{}",
+        compare(bench, "application.py", &[])?
+    ))
+}
+
 pub(super) fn sdks(bench: &Bench) -> Result<String> {
     install_languages()?;
     Ok(format!(
         "### SDKs\n\n\
          Each SDK and the [libraries of its language](../bench/peers/README.md#sdks): one worker process with an empty \
          handler, and a producer\nthat creates one task after the other. Medians of three rounds.\n\n{}",
-        compare(bench, &["python", "typescript", "go", "java"])?
+        compare(bench, "compare.py", &["python", "typescript", "go", "java"])?
     ))
 }
 
@@ -25,14 +35,14 @@ pub(super) fn celery(bench: &Bench) -> Result<String> {
         "### Celery\n\n\
          One [Celery application](../bench/peers/README.md#celery) on one node of codeq, and on Redis. Medians of \
          three rounds.\n\n{}",
-        compare(bench, &["celery"])?
+        compare(bench, "compare.py", &["celery"])?
     ))
 }
 
 /// Returns the tables of the comparison.
-fn compare(bench: &Bench, languages: &[&str]) -> Result<String> {
+fn compare(bench: &Bench, script: &str, languages: &[&str]) -> Result<String> {
     install(&[PYTHON, REDIS])?;
     let mut command = Command::new("python3");
-    command.args(["bench/peers/sdks/compare.py", "--codeq"]).arg(&bench.codeq);
+    command.arg(format!("bench/peers/sdks/{script}")).arg("--codeq").arg(&bench.codeq);
     output(command.args(bench.quick.then_some("--quick")).args(languages).stderr(Stdio::inherit()))
 }

@@ -7,6 +7,7 @@ mod batches;
 mod crawl;
 mod earlier;
 mod failover;
+mod instructions;
 mod libraries;
 mod load;
 mod memory;
@@ -30,6 +31,7 @@ use clap::{Args, ValueEnum};
 use crate::bench::setup::{Bench, note};
 use crate::machine::machine;
 use crate::programs::{Folder, Program};
+use crate::releases::{self, LATEST};
 
 #[derive(Args)]
 pub(crate) struct BenchArgs {
@@ -39,7 +41,7 @@ pub(crate) struct BenchArgs {
     /// Use short runs and few tasks, as a smoke test. The figures are not meaningful.
     #[arg(long)]
     quick: bool,
-    /// `codeq` binary of an earlier version, for the sections `earlier` and `memory`.
+    /// `codeq` binary of an earlier version, for the sections `earlier`, `instructions` and `memory`.
     #[arg(long, required_if_eq("only", "earlier"))]
     earlier: Option<PathBuf>,
     #[command(flatten)]
@@ -51,6 +53,8 @@ pub(crate) struct BenchArgs {
 /// A benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Section {
+    /// Measure an application with many producers in each language. Installs the languages if they are missing.
+    Application,
     /// Compare codeq with Redis, beanstalkd, NATS and RabbitMQ, on one node and on three. Installs them if they are
     /// missing.
     Peers,
@@ -60,6 +64,8 @@ enum Section {
     Celery,
     /// Measure the processor time of a task, and the part of the shard's thread.
     Processor,
+    /// Count the server's instructions for a task, against the last release. Installs Valgrind if it is missing.
+    Instructions,
     /// Measure how long writes pause when the leader is killed or stopped.
     Failover,
     /// Measure three nodes of which the leader has a slow disk, and three with slow disks.
@@ -89,10 +95,12 @@ enum Section {
 }
 
 /// The sections of `docs/benchmarks.md`.
-const PAGE: [Section; 14] = [
+const PAGE: [Section; 17] = [
+    Section::Application,
     Section::Peers,
     Section::Three,
     Section::Processor,
+    Section::Instructions,
     Section::Shards,
     Section::Failover,
     Section::SlowDisks,
@@ -104,6 +112,7 @@ const PAGE: [Section; 14] = [
     Section::Crawl,
     Section::Sdks,
     Section::Celery,
+    Section::Relay,
 ];
 
 /// Runs the selected sections. One that fails does not stop the others.
@@ -135,8 +144,12 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
 /// Runs a section and returns its text.
 fn measure(section: Section, bench: &Bench, args: &BenchArgs) -> Result<String> {
     match section {
+        Section::Application => libraries::application(bench),
         Section::Peers => peers::peers(bench),
         Section::Processor => threads::processor(bench),
+        Section::Instructions => {
+            instructions::instructions(bench, &args.earlier.clone().map_or_else(|| releases::optimised(&LATEST), Ok)?)
+        }
         Section::Sdks => libraries::sdks(bench),
         Section::Celery => libraries::celery(bench),
         Section::Failover => failover::failover(bench),

@@ -33,7 +33,8 @@ const VERSIONS: [(&str, &str); 4] = [
 ];
 
 /// The systems whose rates are divided, with their number of nodes and the title of the row.
-const RATIOS: [(&str, &str, u8, &str); 3] = [
+const RATIOS: [(&str, &str, u8, &str); 4] = [
+    ("codeq-go", "asynq", 1, "Go SDK ÷ asynq, one node"),
     ("codeq", "asynq", 1, "HTTP, one task in a request ÷ asynq, one node"),
     ("codeq-sdk", "redis-streams-batch", 1, "Rust SDK ÷ Redis Streams in batches, one node"),
     ("codeq-sdk", "nats-async", 3, "Rust SDK ÷ NATS JetStream, asynchronous, three nodes"),
@@ -55,7 +56,8 @@ struct System {
     nodes: &'static [u8],
 }
 
-const SYSTEMS: [System; 11] = [
+const SYSTEMS: [System; 12] = [
+    System { name: "codeq-go", title: "codeq, Go SDK", at_once: "1", nodes: &[1, 3] },
     System { name: "codeq", title: "codeq, HTTP", at_once: "1", nodes: &[1, 3] },
     System { name: "asynq", title: "asynq on Redis", at_once: "1", nodes: &[1] },
     System { name: "redis-streams", title: "Redis Streams", at_once: "1", nodes: &[1] },

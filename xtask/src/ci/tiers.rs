@@ -171,6 +171,8 @@ pub(super) const RELEASE: &[Stage] = &[
             step("documents", "cargo xtask site"),
         ],
     ]),
+    // This step only reports.
+    Stage::Lanes(&[&[step("instructions", "cargo xtask bench --only instructions")]]),
 ];
 
 /// What `explore` runs on an idle machine: whatever can fail without a commit, and the longest forms of the tests. Each

@@ -25,14 +25,12 @@ struct KnownCycle {
     because: &'static str,
 }
 
-const KNOWN_CYCLES: &[KnownCycle] = &[
-    KnownCycle {
-        within: "tools/sim",
-        modules: &["clients::state", "process", "request", "world"],
-        because: "an event is a function of the world, and clients, processes and requests store the events that they \
+const KNOWN_CYCLES: &[KnownCycle] = &[KnownCycle {
+    within: "tools/sim",
+    modules: &["clients::state", "process", "request", "world"],
+    because: "an event is a function of the world, and clients, processes and requests store the events that they \
                   await",
-    },
-];
+}];
 
 /// A module's path in its crate. The root module is empty. It declares and re-exports, so it is not part of a cycle.
 type Module = Vec<String>;

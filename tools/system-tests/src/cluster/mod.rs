@@ -194,7 +194,7 @@ impl Cluster {
     }
 
     /// Prevents elections that a stall of the machine causes. A leader whose process ends is still replaced at once.
-    pub(crate) fn steady(mut self) -> Cluster {
+    pub fn steady(mut self) -> Cluster {
         self.is_steady = true;
         self
     }
