@@ -1,5 +1,8 @@
 //! Names the tasks and idempotency keys that an operation or a query can touch, so that memory has them.
 //!
+//! For a claim, this module records only how many tasks it can take from which queues. `task::paging` describes
+//! which tasks are in memory, and derives the rows to fetch from these numbers.
+//!
 //! Naming too much costs a read. Naming too little would make replicas differ, so no `match` here has a wildcard for
 //! operations.
 

@@ -2,6 +2,8 @@
 //!
 //! A turn first repeats what waits, so that the state machine learns what is still missing, and ends with
 //! [`Paging::page`]. Nothing is repeated during a fetch. The turns of ticks notice the deadlines in this module.
+//!
+//! The state machine decides which rows an entry needs. For tasks, start at `queue/src/task/paging/mod.rs`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

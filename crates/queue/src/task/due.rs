@@ -36,12 +36,12 @@ impl TaskStore {
     /// and delays that have their turn.
     pub(crate) fn due_phase(&mut self, observer: &mut impl TaskObserver) {
         // The entry was prepared for exactly these tasks, so they are chosen before anything changes.
-        let turns = self.turns(self.clocks);
+        let due_tasks = self.due_tasks(self.clocks);
         let ended = self.end_pauses(self.due_limit());
         let ended = ended + self.open_gates(self.due_limit() - ended);
         let ended = ended + self.end_expired(self.due_limit() - ended, observer);
-        if let Some(turns) = turns {
-            return turns.into_iter().for_each(|key| self.pass_deadline(key, observer));
+        if let Some(due_tasks) = due_tasks {
+            return due_tasks.into_iter().for_each(|key| self.pass_deadline(key, observer));
         }
         // Up to version 0.5, leases and delays get the rest of the limit, in the order of their times.
         for _ in ended..self.due_limit() {
@@ -52,7 +52,7 @@ impl TaskStore {
 
     /// Returns the tasks whose leases and delays end in an entry with these clocks. `None` before
     /// [`crate::Op::AdoptRules`].
-    pub(super) fn turns(&self, now: Stamps) -> Option<Vec<u64>> {
+    pub(super) fn due_tasks(&self, now: Stamps) -> Option<Vec<u64>> {
         self.has_adopted.then(|| self.tasks.due.turns(now, self.due_limit(), |queue| &self.tasks.queue(queue).delayed))
     }
 

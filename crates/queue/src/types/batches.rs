@@ -253,7 +253,8 @@ pub struct Held {
 pub struct PartRun {
     /// The number of the task in the batch.
     pub number: u32,
-    /// The number of its earlier runs.
+    /// The number of its earlier runs. For the parent of a child, this is its *generation*, which also counts the edits
+    /// of its payload.
     pub run: u32,
 }
 
@@ -278,7 +279,7 @@ pub enum Standing {
     Counted,
     /// `ifFailed` has cancelled it. It waits again when that failure is gone.
     Blocked,
-    /// Its inputs have changed, so it is being cancelled. When it has ended, it waits again.
+    /// Its inputs have changed. If the batch has its definition, it is cancelled, and waits again when it has ended.
     Outdated,
     /// Its inputs have changed, but the batch lacks its definition. It counts as a failure.
     Lost,

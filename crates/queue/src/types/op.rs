@@ -87,7 +87,8 @@ pub enum Op<'a> {
     },
     /// Returns a dead, failed or cancelled task to its queue, under the rules for new tasks.
     Readmit(Redrive<'a>),
-    /// The redrive of version 0.4, which ignores unique keys, the size of the payload and the order of tasks.
+    /// A forced redrive, and each redrive of version 0.4. It ignores unique keys, the size of the payload and the order
+    /// of tasks.
     Redrive(Redrive<'a>),
     /// Changes a delayed or ready task.
     Edit(Edit<'a>),

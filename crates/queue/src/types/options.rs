@@ -207,7 +207,8 @@ pub struct BatchPart {
     /// The ids of the batches that contain the batch, the outermost first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<Box<str>>,
-    /// The task enters its queue only if that has room. Set under the rules of version 0.5, except for callback tasks.
+    /// The task enters its queue only if that has room. Set under the rules of version 0.5, except for callback tasks,
+    /// so the batch also recognises by it that a task has started under those rules.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_room: bool,
     /// The number of earlier tasks that the batch has created for this number and discarded.

@@ -1,7 +1,7 @@
 //! What a shard keeps of batches in its checkpoint alone: results, dormant batches and closed batches.
 //!
-//! A row stays in memory until a save has written it. Memory also contains the id of each dormant batch, as it does for
-//! each task that can be redriven, and nothing of a closed batch or of a result.
+//! A row stays in memory until a save has written it. Memory also contains the id of each dormant batch, and nothing of
+//! a closed batch or of a result.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;

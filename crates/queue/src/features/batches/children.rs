@@ -116,7 +116,7 @@ impl BatchUpdate<'_> {
             });
             self.change_batch(row, |batch, rules| {
                 batch.header.details.run.advance();
-                batch.outdate_finals(|_| true);
+                batch.outdate_after_all(|_| true);
                 batch.add(&AddTasks { key: request.key, body: request.body, ..AddTasks::default() }, parts, rules.step);
             });
         }

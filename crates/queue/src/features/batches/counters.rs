@@ -32,7 +32,10 @@ impl Revocations {
     }
 }
 
-/// A fingerprint of the inputs with which a task has started. The task is outdated if the current one differs.
+/// Identifies the inputs with which a task has started. The task is outdated if its current basis differs.
+///
+/// For a task with named dependencies, this is the sum of their revocations. A callback task stores the state of
+/// its batch here. A task that depends on all uses its [`Horizon`] instead.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Basis(pub(super) u32);
 

@@ -8,8 +8,8 @@
 //! A task depends only on tasks before it, or on all tasks that do not wait for all, so that no cycle is possible. A
 //! child batch has the home of its parent, in which it counts as one task. It reports to its parent as a queue does.
 //!
-//! No entry takes time in proportion to the size of a batch. A change decides on at most `BatchLimits::step` tasks, and
-//! later entries continue. A closed batch leaves memory in pages of that size.
+//! An entry starts or ends at most `BatchLimits::step` tasks of a batch, and later entries continue. It can examine
+//! more tasks, if these go on waiting. A closed batch leaves memory in pages of that size.
 //!
 //! The home stores a result once. The tasks that depend on it contain a reference, which the server resolves when it
 //! returns such a task. A batch deletes its results when it closes, and a child batch closes after its parent.
@@ -17,7 +17,8 @@
 //! # A workflow, a failure and a redrive
 //!
 //! Take a batch with the tasks `fetch`, `convert` and `report`. `convert` depends on `fetch`. `report` depends on
-//! `convert`, and also runs if that fails (`ifFailed: run`). The batch keeps a [`part::Part`] for each task.
+//! `convert`, and also runs if that fails (`ifFailed: run`). The batch has `onRedrive: repeat`; with `keep`, step 4
+//! would revoke nothing. It keeps a [`part::Part`] for each task.
 //!
 //! 1. `update` receives the request, and `Batch::add` in [`rules`] decides on each part. `fetch` starts: the batch
 //!    sends its creation to the shard of its queue. The other parts wait, and keep their creations as *definitions*.
@@ -26,12 +27,12 @@
 //! 3. `convert` uses up its attempts, and is reported as dead. The step starts `report` with that failure as its input.
 //!    This input can still change, so the part keeps its definition, and records the [`counters::Basis`] of its start.
 //!    When `report` has completed, the batch has ended as failed. It stays stored, because a redrive can continue it.
-//! 4. An operator redrives `convert`. The same task becomes ready in its queue, whose shard reports it as live. If the
-//!    batch has become dormant, the report waits until the leader has woken the batch. `Batch::follow_report` in
-//!    [`runs`] sees that an ended part is live again, and *revokes* its outcome.
-//! 5. The revocation changes the current basis of `report`, so the step finds that part *outdated*. If its task still
-//!    runs, the batch cancels it and awaits its end. The part then discards its [run](counters::Run) and waits again.
-//!    That revokes its own outcome, so its dependents follow, and the children that it has added are *superseded*.
+//! 4. An operator redrives `convert` (`Op::Readmit`). The same task becomes ready in its queue, whose shard reports it
+//!    as live. If the batch has become dormant, the report waits until the leader has woken the batch.
+//!    `Batch::follow_report` in [`runs`] sees that an ended part is live again, and *revokes* its outcome.
+//! 5. The revocation changes the current basis of `report`, so the step finds that part *outdated*. The children that
+//!    it has added are *superseded* at once. If its task still runs, the batch cancels it and awaits its end. The part
+//!    then discards its [run](counters::Run) and waits again. That revokes its own outcome, so its dependents follow.
 //! 6. `convert` completes. The step starts `report` from its definition, as a new task, and the batch succeeds.
 //!
 //! # States

@@ -5,7 +5,8 @@
 //! run is a new task. For this a task keeps its definition if it starts after a failure, or after a task that has kept
 //! its own. Without a definition it is *lost*, and counts as a failure rather than with a wrong result.
 //!
-//! In a batch that *keeps its runs*, a redrive revokes nothing. Only a rerun and the extension of a child batch do.
+//! In a batch that *keeps its runs* (`onRedrive: keep`), a redrive revokes nothing. Only a rerun and the extension of a
+//! child batch do.
 //!
 //! A task that receives another payload reports a higher *revision*, which also supersedes its children.
 //!
@@ -181,7 +182,7 @@ impl Batch {
     pub(super) fn end_skipped(&mut self, number: u32) {
         self.leave_out(number, Standing::Skipped);
         if self.has_dependents(number) && self.sums().awaited.waiting > 0 {
-            self.outdate_finals_after(number);
+            self.outdate_readers_of(number);
         }
     }
 
@@ -204,17 +205,17 @@ impl Batch {
     fn revoke(&mut self, number: u32) {
         self.change(number, |part| part.tracking.revocations.advance());
         self.reconsider(Source::Dependents(number));
-        self.outdate_finals_after(number);
+        self.outdate_readers_of(number);
     }
 
     /// Outdates the tasks that depend on all and have started after part `number`.
-    fn outdate_finals_after(&mut self, number: u32) {
+    fn outdate_readers_of(&mut self, number: u32) {
         let part = self.part(number);
         if part.follows_all || part.when.is_some() || self.header.is_cancelled {
             return;
         }
         let has_parent = part.tracking.parent.is_some();
-        self.outdate_finals(|last| {
+        self.outdate_after_all(|last| {
             // Without a horizon, it has started before every part that knows its parent.
             let can_have_read = !has_parent && (last.after_all == Some(IfFailed::Run) || last.definition().is_some());
             last.tracking.horizon.covers(number).unwrap_or(can_have_read)
@@ -222,7 +223,7 @@ impl Batch {
     }
 
     /// Outdates some of the started tasks that depend on all. They are few, so this needs no steps.
-    pub(super) fn outdate_finals(&mut self, is_affected: impl Fn(&Part) -> bool) {
+    pub(super) fn outdate_after_all(&mut self, is_affected: impl Fn(&Part) -> bool) {
         for place in 0..self.after_all().len() {
             let number = self.after_all()[place];
             if self.part(number).relies_on_inputs() && is_affected(self.part(number)) {
@@ -231,7 +232,8 @@ impl Batch {
         }
     }
 
-    /// A task that has not ended is cancelled. It waits again only after its end, so that its runs never overlap.
+    /// A task that has not ended is cancelled if it can run again. It waits again only after its end, so that its runs
+    /// never overlap.
     fn outdate(&mut self, number: u32) {
         if self.part(number).ending().is_some() {
             return self.discard_run(number);

@@ -147,7 +147,8 @@ impl Found {
     }
 }
 
-/// Gives ready tasks their payloads, as far as they fit into `room`. A claim reads each other one, and reports damage.
+/// Gives ready tasks their payloads, as far as they fit into `room`. The service reads the other payloads after it has
+/// claimed their tasks, and reports damage.
 fn add_payloads<'a>(rows: &mut dyn RowLookup, tasks: impl Iterator<Item = &'a mut Task>, mut room: usize) {
     for task in tasks.filter(|task| matches!(task.stage, Stage::Ready { .. } | Stage::Held)) {
         if task.payload.len() <= room

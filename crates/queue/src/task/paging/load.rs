@@ -15,8 +15,8 @@ impl TaskStore {
     /// See [`base::machine::StateMachine::wants_to_page`].
     pub(crate) fn wants_to_page(&self) -> bool {
         let paging = &self.paging;
-        let has_keys = !(paging.named.is_empty() && paging.needed.is_empty() && paging.ahead.is_empty());
-        let has_needs = has_keys || !paging.short.is_empty() || paging.wants_expiries;
+        let wants_tasks = !(paging.named.is_empty() && paging.needed.is_empty() && paging.ahead.is_empty());
+        let has_needs = wants_tasks || !paging.short.is_empty() || paging.wants_expiries;
         !paging.is_fetching && (has_needs || self.wants_to_evict())
     }
 
@@ -104,7 +104,7 @@ impl TaskStore {
         damage.map_or(Ok(()), Err)
     }
 
-    /// Adds a live task to memory. Returns `None` if no such task can be paged out.
+    /// Adds a live task to memory. Returns `None` if the row contradicts the state in memory, which is damage.
     fn load_live(&mut self, name: &QueueName, mut task: Task) -> Option<()> {
         task.queue = self.queue_id(&name.tenant, &name.command)?;
         let waits_at = position_of(&task);
@@ -151,6 +151,7 @@ impl TaskStore {
             return Ok(());
         }
         self.advance(sequence, walk.after);
+        // Loading the last paged task closes the window. If the index ends while it is open, rows are missing.
         self.window_mut(sequence).is_damaged = stop != Stop::Limit;
         if stop == Stop::Limit {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Keeps a backlog on disk. Memory is a cache of the checkpoint: each replica decides on its own which tasks it holds,
+//! Keeps a backlog on disk. Memory is a cache of the checkpoint: each replica decides on its own which tasks it keeps,
 //! and no outcome and no row depends on that. Source: docs/adr/0018-paging.md.
 //!
 //! A queue has twelve *sequences*: ten ready lists, and the delayed tasks of two clocks. A long one has a *window*.
@@ -9,10 +9,17 @@
 //!   ■ ■ ■ ■ ■ ■    |    · · · · · · · ■ · · · · · · · · · · · ·    ■ ■ ■ ■
 //! ```
 //!
-//! A held task is in no sequence. It leaves its key in its *line*, and only the front of a line stays (`lines`). Leased
-//! tasks, listed tasks with keys and those that have a turn are *pinned*: they stay wherever they are.
+//! A *held* task is ready, but waits behind another task with its ordering or fairness key ([`super::keys`]). It is in
+//! no sequence, but in the *line* of that key. A line keeps the ids of all its tasks, and the tasks at its front
+//! (`lines`). Some tasks are *pinned*, so they stay in memory wherever they are: leased tasks, tasks with such a key in
+//! a ready list, and the task that has the turn of an ordering key.
 //!
 //! Idempotency keys are paged in the same way (`bindings`).
+//!
+//! For a claim, [`crate::reach`] counts the tasks that it can take, `prepare` finds the heads and lines that are too
+//! short, `fetch` reads their next rows on another thread, and `load` adds them to memory. Heads are refilled some
+//! entries ahead, so most claims wait for no read. No entry waits for a payload: a fetch brings payloads while the
+//! cache has space, and the service reads the others after the claim is applied.
 //!
 //! Invariants:
 //!

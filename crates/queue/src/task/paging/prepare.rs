@@ -66,6 +66,7 @@ impl Course<'_> {
         self.asked(queue, None).min(turns) + self.out_of_turn(queue)
     }
 
+    /// Returns how many tasks can leave a queue apart from the rounds: claims name it, or pass over its tasks.
     fn out_of_turn(&self, queue: &Queue) -> usize {
         self.asked(queue, Some(&queue.command)) + self.passed_over
     }
@@ -99,9 +100,9 @@ impl TaskStore {
         let course = self.course(now, reach);
         let has_heads = self.prepare_heads(&self.taken(&course));
         let has_others = has_heads && self.has_expired(now, self.due_limit()) && self.knows_all(reach);
-        let has_keys = self.prepare_keys(&course, has_others);
-        let is_ready = self.prepare_lines(&course, has_keys);
-        if has_keys && !is_ready {
+        let has_bindings = self.prepare_keys(&course, has_others);
+        let is_ready = self.prepare_lines(&course, has_bindings);
+        if has_bindings && !is_ready {
             // Its keys must stay while it waits.
             self.prepare_keys(&course, false);
         }
@@ -153,8 +154,8 @@ impl TaskStore {
         let expired = due.expiries.iter().take_while(|(time, _)| *time <= now.schedule).take(limit);
         let mut leaving: Vec<u64> = expired.map(|(_, key)| *key).collect();
         let passed_over = if leaving.len() == limit { limit } else { 0 };
-        match self.turns(now) {
-            Some(turns) => leaving.extend(turns),
+        match self.due_tasks(now) {
+            Some(due) => leaving.extend(due),
             None => leaving.extend(due.first_delays(now, limit, |queue| &self.tasks.queue(queue).delayed)),
         }
         leaving.extend(reach.tasks.iter().map(|(key, _)| key.0));
