@@ -323,7 +323,8 @@ fn wait_for_cluster<S: StateMachine>(
                 return Ok(None);
             }
         }
-        state.inbox.sleep(Duration::from_millis(20));
+        // Messages and requests stay in the inbox until the loop starts, so `Inbox::sleep` would return at once.
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
