@@ -29,14 +29,26 @@ pub fn is_too_wide(json: &[u8], most: usize) -> bool {
     outside_strings(json).filter(|byte| matches!(byte, b'[' | b'{' | b',')).nth(most).is_some()
 }
 
-fn outside_strings(json: &[u8]) -> impl Iterator<Item = u8> {
-    let (mut in_string, mut escaped) = (false, false);
-    json.iter().copied().filter(move |byte| {
-        let is_outside = !in_string;
-        in_string = if in_string { escaped || *byte != b'"' } else { *byte == b'"' };
-        escaped = !is_outside && !escaped && *byte == b'\\';
-        is_outside
+/// Returns the bytes outside strings, and the opening quote of each string.
+fn outside_strings(mut json: &[u8]) -> impl Iterator<Item = u8> {
+    std::iter::from_fn(move || {
+        let byte = *json.split_off_first()?;
+        if byte == b'"' {
+            json = after_string(json);
+        }
+        Some(byte)
     })
+}
+
+/// Skips the rest of a string, with its closing quote.
+fn after_string(mut json: &[u8]) -> &[u8] {
+    while let Some(found) = memchr::memchr2(b'"', b'\\', json) {
+        match json[found] {
+            b'"' => return &json[found + 1..],
+            _ => json = json.get(found + 2..).unwrap_or_default(),
+        }
+    }
+    &[]
 }
 
 #[cfg(test)]
@@ -58,6 +70,8 @@ mod tests {
         assert!(is_too_deep("{\"a\":".repeat(129).as_bytes()));
         assert!(!is_too_deep(format!("\"{}\"", "[".repeat(1000)).as_bytes()));
         assert!(!is_too_deep(format!("\"\\\"{}\"", "[".repeat(1000)).as_bytes()));
+        assert!(is_too_deep(format!("\"\\\\\"{}", "[".repeat(1000)).as_bytes()));
+        assert!(!is_too_deep(format!("\"{}\\", "[".repeat(1000)).as_bytes()));
         assert!(!is_too_deep("[],".repeat(1000).as_bytes()));
     }
 }

@@ -154,7 +154,7 @@ impl<'a> Writer<'a> {
 pub fn write_text(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let mut rest = text.as_bytes();
-    while let Some(place) = rest.iter().position(|byte| *byte < 0x20 || matches!(byte, b'"' | b'\\')) {
+    while let Some(place) = first_to_escape(rest) {
         out.extend_from_slice(&rest[..place]);
         match rest[place] {
             b'"' => out.extend_from_slice(b"\\\""),
@@ -171,6 +171,15 @@ pub fn write_text(text: &str, out: &mut Vec<u8>) {
     }
     out.extend_from_slice(rest);
     out.push(b'"');
+}
+
+fn first_to_escape(text: &[u8]) -> Option<usize> {
+    const CHUNK: usize = 16;
+    let needs_escape = |byte: &u8| (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\');
+    // Without an early exit, the compiler tests all bytes of a chunk at once.
+    let is_plain = |chunk: &&[u8; CHUNK]| !chunk.iter().fold(false, |found, byte| found | needs_escape(byte));
+    let plain = CHUNK * text.as_chunks().0.iter().take_while(is_plain).count();
+    Some(plain + text[plain..].iter().position(needs_escape)?)
 }
 
 /// Appends a number in decimal.
