@@ -1,7 +1,8 @@
 //! Counts the instructions that a server executes for a task, against an earlier version.
 //!
-//! Unlike a time, the count hardly depends on the load of the machine, so it shows a change of one or two percent. It
-//! omits the kernel. Callgrind also hides the processor's instructions for SHA-256, which overstates the cost of keys.
+//! On one node, the count hardly depends on the load of the machine, so it shows a change of one or two percent. Three
+//! nodes also exchange heartbeats, and vary more. The count omits the kernel. Callgrind also hides the processor's
+//! instructions for SHA-256, which overstates the cost of keys.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -36,7 +37,7 @@ enum Work {
     Streams,
     /// Cycles with one task in an HTTP request.
     Single,
-    /// All tasks are created and then completed, over HTTP. The function returns the fields of a task by its number.
+    /// Cycles with many tasks in an HTTP request. The function returns the fields of a task by its number.
     Many(fn(u64) -> Value),
     /// The same in one batch, optionally with a task that depends on all others.
     Batch { has_fan_in: bool },
@@ -157,10 +158,10 @@ impl<'a> Counted<'a> {
 
     /// Creates and completes tasks, and returns their number.
     fn send(&self, work: Work, server: SocketAddr) -> Result<u64> {
-        let tasks = if self.bench.quick { 2 * MANY } else { 200 * MANY };
+        let tasks = if self.bench.quick { 2 * MANY } else { 100 * MANY };
         let cycles = |workload| {
             let (payload_bytes, duration) =
-                (WAITING_PAYLOAD_BYTES as u32, self.bench.duration(Duration::from_secs(15)));
+                (WAITING_PAYLOAD_BYTES as u32, self.bench.duration(Duration::from_secs(10)));
             let load = Load { workload, connections: 1, payload_bytes, duration, ..CYCLES };
             load.run(&self.bench.codeq, &format!("http://{server}"))?.cycles()
         };
@@ -187,20 +188,22 @@ fn create_and_complete(client: &mut Client, path: &str, count: u64, fields: fn(u
         fields(number).as_object().into_iter().flatten().for_each(|(name, value)| task[name] = value.clone());
         task
     };
-    for first in (0..count).step_by(MANY as usize) {
-        post(client, path, &json!({"tasks": Vec::from_iter((first..first + MANY).map(task))}))?;
-    }
     let claim = json!({"commands": [Bench::waiting_task()["command"]], "count": MANY, "waitSeconds": 10});
     let result = |task: &Value| {
         let (id, token) = (&task["id"], &task["leaseToken"]);
         json!({"taskId": id, "leaseToken": token, "status": "COMPLETED", "result": {"ok": 1}})
     };
+    // With a backlog, the count would depend on the number of checkpoints that save its tasks, and so on the time.
     let mut completed = 0;
     while completed < count {
-        let claimed = post(client, "tasks/claim/batch", &claim)?;
-        let tasks = claimed["tasks"].as_array().filter(|tasks| !tasks.is_empty()).context("a task is missing")?;
-        post(client, "tasks/batch/results", &json!({"results": Vec::from_iter(tasks.iter().map(result))}))?;
-        completed += tasks.len() as u64;
+        let numbers = completed..completed + MANY;
+        post(client, path, &json!({"tasks": Vec::from_iter(numbers.clone().map(task))}))?;
+        while completed < numbers.end {
+            let claimed = post(client, "tasks/claim/batch", &claim)?;
+            let tasks = claimed["tasks"].as_array().filter(|tasks| !tasks.is_empty()).context("a task is missing")?;
+            post(client, "tasks/batch/results", &json!({"results": Vec::from_iter(tasks.iter().map(result))}))?;
+            completed += tasks.len() as u64;
+        }
     }
     Ok(count)
 }
