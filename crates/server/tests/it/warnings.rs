@@ -66,7 +66,9 @@ async fn misplaced_fields_are_refused_on_every_route() {
 async fn a_changed_task_has_warnings() {
     let server = Running::open().await;
     let client = server.client();
-    for (field, value) in [("priority", 12), ("maxAttempts", 2_000_000), ("colour", 1), ("name", 1)] {
+    for (field, value) in
+        [("priority", 12), ("maxAttempts", 2_000_000), ("maxAttempts", -1), ("colour", 1), ("name", 1)]
+    {
         assert_eq!(warned(&client.post("/tasks", mail(field, json!(value))).await.expect(202)), [field]);
     }
     let mut both = mail("runAt", json!("2001-01-01T00:00:00Z"));

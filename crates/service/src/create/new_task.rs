@@ -159,6 +159,10 @@ fn check_key<'a>(of_task: Option<&'a str>, of_request: Option<&'a str>) -> ApiRe
 }
 
 fn nearest_attempts(requested: i64, warnings: &Warnings) -> Option<u32> {
+    if requested < 0 {
+        warnings
+            .add("maxAttempts", format!("maxAttempts is the default, not {requested}: attempts are always limited"));
+    }
     (requested > 0).then(|| {
         let allowed = requested.min(ATTEMPTS_MAX.into());
         warnings.changed("maxAttempts", requested, allowed, "no task can have more");
