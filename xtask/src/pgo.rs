@@ -55,8 +55,8 @@ fn build(flag: &str) -> Result<PathBuf> {
     let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
     let arguments = ["build", "--release", "--package", "codeq", "--bin", "codeq", "--target", host.trim()];
     // The time of this build does not matter, so all crates are optimised for speed.
-    let speed = [("CARGO_PROFILE_RELEASE_OPT_LEVEL", "3"), ("CARGO_PROFILE_RELEASE_LTO", "thin")];
-    built_with(&root(), &arguments, "codeq", &[("CARGO_ENCODED_RUSTFLAGS", flag), speed[0], speed[1]])
+    let speed = ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "3");
+    built_with(&root(), &arguments, "codeq", &[("CARGO_ENCODED_RUSTFLAGS", flag), speed])
 }
 
 fn train(codeq: &Path) -> Result<()> {
