@@ -1,4 +1,5 @@
 /** Producers and a worker in one process, with codeq or BullMQ. ../application.py describes the arguments and the output. */
+import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 
 const [producers, concurrency, pause, warmUp, seconds] = process.argv.slice(2).map(Number);
