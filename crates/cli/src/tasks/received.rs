@@ -12,22 +12,6 @@ use crate::output::table::error_cell;
 /// The members of an object, with their original bytes.
 pub(super) type Members = BTreeMap<String, Box<RawValue>>;
 
-/// Compares JSON without regard to white space, escapes and the order of members. Numbers keep all their digits.
-pub(super) fn is_same_json(one: &RawValue, other: &RawValue) -> bool {
-    fn both<'a, T: Deserialize<'a>>(one: &'a RawValue, other: &'a RawValue) -> Option<(T, T)> {
-        serde_json::from_str(one.get()).ok().zip(serde_json::from_str(other.get()).ok())
-    }
-    if one.get() == other.get() {
-        true
-    } else if let Some((one, other)) = both::<Members>(one, other) {
-        one.keys().eq(other.keys()) && one.values().zip(other.values()).all(|(one, other)| is_same_json(one, other))
-    } else if let Some((one, other)) = both::<Vec<&RawValue>>(one, other) {
-        one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_same_json(one, other))
-    } else {
-        both::<String>(one, other).is_some_and(|(one, other)| one == other)
-    }
-}
-
 /// A task as a server has sent it.
 #[derive(Deserialize)]
 #[serde(try_from = "Members")]

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use api::value::is_same;
 use base::Millis;
 use client::{Client, Code, Error, NewTask, Task};
 use config::kinds::show_duration;
@@ -19,7 +20,6 @@ use crate::output::record::Format;
 use crate::remote::tokens::Side;
 use crate::remote::wording;
 use crate::tasks::call::CommandError;
-use crate::tasks::received::is_same_json;
 use crate::tasks::records::check::{check, show_first};
 use crate::tasks::records::fields::Columns;
 use crate::tasks::records::limits::Limits;
@@ -169,7 +169,8 @@ impl Counts {
     /// Counts and prints a result: the task and whether it existed. Returns the error of a failed task.
     fn add(&mut self, entry: &Entry, result: Result<(Task, bool), Error>, args: &CreateArgs) -> Option<Error> {
         let line = entry.line;
-        let differs = |task: &Task| task.payload.as_ref().is_some_and(|payload| !is_same_json(payload, &entry.json));
+        let differs =
+            |task: &Task| task.payload.as_ref().is_some_and(|payload| !is_same(payload.get(), entry.json.get()));
         match result {
             Ok((task, true)) if args.has_keys_until_ended() && differs(&task) => {
                 self.add_conflict(line, &task.id);
