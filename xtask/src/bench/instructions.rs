@@ -8,6 +8,7 @@ use std::fmt::Write;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -18,6 +19,7 @@ use system_tests::cluster::{Cluster, NODES};
 use crate::bench::load::{CYCLES, Load, thousands};
 use crate::bench::setup::{Bench, WAITING_PAYLOAD_BYTES, note};
 use crate::programs::{self, install, target};
+use crate::repository::output;
 
 /// The number of tasks in a request or a message with many.
 const MANY: u64 = 100;
@@ -130,6 +132,11 @@ impl<'a> Counted<'a> {
         let mut cluster = Cluster::new(&self.program, "instructions", false)?.with_defaults().steady();
         cluster.start_all()?;
         let leader = cluster.leader()?;
+        cluster.wait_until_whole()?;
+        // The founding takes as long as the slowest start, so its count varies by more than that of the tasks.
+        for place in 0..NODES {
+            output(Command::new("vgdb").arg(format!("--pid={}", cluster.process(place)?)).arg("zero"))?;
+        }
         let tasks = self.send(work, cluster.addr(leader))?;
         ensure!(cluster.leader()? == leader, "the leader has changed");
         cluster.wait_until_whole()?;
