@@ -3,8 +3,10 @@ package codeq
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"runtime"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +17,8 @@ const (
 	claimTasks  = 10
 	claimQueues = 100
 	claimCalls  = 4
+	// largeClaimTasks is the limit for the header "Prefer: count", which older servers ignore.
+	largeClaimTasks = 100
 	// claimWait is short because a stopping worker waits for the answers to its claims. If it closed their connections,
 	// it would lose the tasks in an answer that is under way, and they would stay leased.
 	claimWait = 2 * time.Second
@@ -88,9 +92,9 @@ func (w *Worker) startClaims(ctx, base context.Context) (refused <-chan error, e
 func (w *Worker) claim(ctx, answers, base context.Context) error {
 	groups := len(w.claims.groups)
 	// empty is the number of claims in a row that found no task.
-	failures, empty := 0, 0
+	failures, empty, size := 0, 0, claimTasks
 	for {
-		count := w.takeSlots(ctx)
+		count := w.takeSlots(ctx, size)
 		if count == 0 {
 			return nil
 		}
@@ -100,6 +104,7 @@ func (w *Worker) claim(ctx, answers, base context.Context) error {
 			wait = max(claimWait/time.Duration(groups), 10*time.Millisecond)
 		}
 		tasks, err := w.claimOnce(ctx, answers, count, wait)
+		size = nextSize(count, len(tasks))
 		w.giveBack(count - len(tasks))
 		for _, task := range tasks {
 			go w.process(base, task, time.Now())
@@ -129,6 +134,14 @@ func (w *Worker) claim(ctx, answers, base context.Context) error {
 	}
 }
 
+// nextSize returns the number of slots that the next claim may take. Claims grow while they return full.
+func nextSize(count, received int) int {
+	if received == count {
+		received *= 2
+	}
+	return max(claimTasks, min(received, largeClaimTasks))
+}
+
 // claimPause returns the pause after a number of failed claims. The call has already repeated a claim that was not sent.
 func (w *Worker) claimPause(err error, failures int) time.Duration {
 	var failure *Error
@@ -145,8 +158,8 @@ func (w *Worker) isRefusal(err error) bool {
 	return errors.As(err, &failure) && (failure.isFinal() || failure.Status == http.StatusUnauthorized && !w.claims.hasWorked.Load())
 }
 
-// takeSlots waits for a free slot, and takes as many as one claim can fill. It returns 0 if ctx ends.
-func (w *Worker) takeSlots(ctx context.Context) int {
+// takeSlots waits for a free slot, and takes up to size. It returns 0 if ctx ends.
+func (w *Worker) takeSlots(ctx context.Context, size int) int {
 	select {
 	case <-w.free:
 	case <-ctx.Done():
@@ -154,19 +167,19 @@ func (w *Worker) takeSlots(ctx context.Context) int {
 	}
 	// Handlers that are about to return free their slots for this claim.
 	runtime.Gosched()
-	for count := 1; count < claimTasks; count++ {
+	for count := 1; count < size; count++ {
 		select {
 		case <-w.free:
 		default:
 			return count
 		}
 	}
-	return claimTasks
+	return size
 }
 
 func (w *Worker) claimOnce(ctx, answers context.Context, count int, wait time.Duration) ([]*Task, error) {
 	queues := w.claims.groups[w.claims.turn.Add(1)%uint64(len(w.claims.groups))]
-	request := claimRequest{Queues: queues, Lease: seconds(w.lease), Wait: seconds(wait), Count: count, Instance: w.instance}
+	request := claimRequest{Queues: queues, Lease: seconds(w.lease), Wait: seconds(wait), Count: min(count, claimTasks), Instance: w.instance}
 	if len(queues) > 1 {
 		// No queue starves another one of the same priority.
 		request.Order = "priority"
@@ -174,6 +187,10 @@ func (w *Worker) claimOnce(ctx, answers context.Context, count int, wait time.Du
 	call := post(tasksPath+"/claim/batch", &request)
 	call.repeatable, call.ofWorker, call.retryFor, call.wait, call.answerUntil = false, true, claimRetry, wait, answers
 	call.header = w.claims.header
+	if count > claimTasks {
+		call.header = maps.Clone(call.header)
+		call.header["Prefer"] = "count=" + strconv.Itoa(count)
+	}
 	var claimed struct {
 		Tasks    []*Task   `json:"tasks"`
 		Warnings []Warning `json:"warnings"`

@@ -1,4 +1,4 @@
-//! Reads the preference `return` of the header `Prefer` (RFC 7240). The server ignores all other preferences.
+//! Reads the preferences `return` and `count` of the header `Prefer` (RFC 7240). The server ignores all others.
 
 use hyper::HeaderMap;
 
@@ -12,15 +12,25 @@ pub(crate) enum Return {
 }
 
 impl Return {
-    /// Returns the preference of a request. If the request has several, the first one counts.
+    /// Returns the preference of a request.
     pub(crate) fn of(headers: &HeaderMap) -> Return {
-        let lines = headers.iter().filter(|(name, _)| name.as_str() == "prefer");
-        let value = lines.filter_map(|(_, line)| line.to_str().ok()).flat_map(preferences).find_map(|preference| {
-            let (name, value) = preference.split(';').next()?.split_once('=')?;
-            name.trim_ascii().eq_ignore_ascii_case("return").then(|| value.trim_ascii())
-        });
-        if matches!(value, Some("minimal" | "\"minimal\"")) { Return::Minimal } else { Return::Representation }
+        if value(headers, "return") == Some("minimal") { Return::Minimal } else { Return::Representation }
     }
+}
+
+/// Returns the number of tasks that a claim prefers to its field `count`.
+pub(crate) fn count(headers: &HeaderMap) -> Option<usize> {
+    value(headers, "count")?.parse().ok()
+}
+
+/// Returns the value of a preference, without its quotes. If the request repeats the preference, the first one counts.
+fn value<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+    let lines = headers.iter().filter(|(name, _)| name.as_str() == "prefer");
+    let value = lines.filter_map(|(_, line)| line.to_str().ok()).flat_map(preferences).find_map(|preference| {
+        let (name, value) = preference.split(';').next()?.split_once('=')?;
+        name.trim_ascii().eq_ignore_ascii_case(wanted).then(|| value.trim_ascii())
+    })?;
+    Some(value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(value))
 }
 
 /// Splits a header at each comma outside a quoted string.

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from functools import partial
 
 from harness import (
+    PASS,
     Run,
     expect_equal,
     expect_timely,
@@ -31,6 +33,23 @@ def heartbeats(run: Run) -> None:
         expect_equal(completed(subject, task), {"kept": number}, "result")
     expect_timely(len(subject.events("started")) == 5, "a task was repeated")
     expect_timely(not subject.events("interrupted"), "a handler was interrupted")
+
+
+@scenario
+def large_claims(run: Run) -> None:
+    """Fills all of its many slots from a backlog and claims no further task, whether or not the server grants larger claims."""
+    slots, backlog = 90, 200
+    for server in (run.server, run.own_server("--limits-batch-claim", "10")):
+        proxy = run.proxy(server, lambda _: PASS)
+        subject = run.subject(proxy.url)
+        subject.ask("createMany", queue=run.queue, payloads=[sleeps(ENDLESS_MS)] * backlog)
+        work(subject, run.queue, slots=slots)
+        until(partial(lambda own: len(own.events("started")) >= slots, subject), "each slot has a task")
+        states = Counter(task["state"] for task in server.tasks(run.queue))
+        expect_equal(states, Counter(LEASED=slots, READY=backlog - slots), "states")
+        preferences = [value for call in proxy.calls for name, value in call.headers.items() if name.lower() == "prefer"]
+        expect_timely(any(value.startswith("count=") for value in preferences), "no claim has asked for more than 10 tasks")
+        subject.ask("stop", graceMs=0)
 
 
 @scenario

@@ -77,6 +77,7 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/start.md",
     "docs/use/producers.md",
     "docs/use/workers.md",
+    "docs/use/worker-protocol.md",
     "docs/use/results.md",
     "docs/use/retries.md",
     "docs/use/dead-letters.md",

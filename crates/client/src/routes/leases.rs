@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Code;
-use hyper::header::{HeaderValue, USER_AGENT};
+use hyper::header::{HeaderName, HeaderValue, USER_AGENT};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -40,6 +40,9 @@ pub struct Claim {
     /// The slots of the worker that claims.
     #[serde(skip)]
     slots: Option<u32>,
+    /// The number of tasks for the header `Prefer`, if it exceeds `count`.
+    #[serde(skip)]
+    preferred: usize,
 }
 
 impl Claim {
@@ -90,6 +93,11 @@ impl Claim {
     pub(crate) fn slots(self, slots: u32) -> Claim {
         Claim { slots: Some(slots), ..self }
     }
+
+    /// Asks for `preferred` tasks instead of the count. Older servers ignore that.
+    pub(crate) fn preferring(self, preferred: usize) -> Claim {
+        Claim { preferred, ..self }
+    }
 }
 
 #[derive(Deserialize)]
@@ -114,6 +122,10 @@ impl Client {
             let agent = HeaderValue::try_from(format!("{USER_AGENT_NAME} ({slots} slots)"));
             call.header(USER_AGENT, agent.expect("the name and the version of this crate are ASCII"));
             describe_worker(slots, call.request.headers_mut());
+        }
+        if claim.preferred > claim.count {
+            let preference = HeaderValue::try_from(format!("count={}", claim.preferred));
+            call.header(HeaderName::from_static("prefer"), preference.expect("digits are ASCII"));
         }
         let answer = self.call(&call).await.outcome?;
         if answer.status == 204 {

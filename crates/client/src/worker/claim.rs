@@ -26,6 +26,8 @@ use crate::worker::state::{Phase, WorkerState};
 
 /// Default limit of tasks in a claim on the server, over HTTP.
 const HTTP_CLAIM_MAX: usize = 10;
+/// The same limit for the header `Prefer: count`.
+const HTTP_LARGE_CLAIM_MAX: usize = 100;
 /// The same limit over a stream.
 const STREAM_CLAIM_MAX: usize = 256;
 
@@ -75,18 +77,20 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
     let groups = commands.len().div_ceil(COMMANDS_MAX);
     let mut failures = 0;
     let mut empty_in_a_row = groups;
+    let mut http_size = HTTP_CLAIM_MAX;
     loop {
         // After a failure, only an HTTP call shows at once whether the outage is over.
         let open_stream = state.stream.get().filter(|_| failures == 0 && commands.len() <= COMMANDS_MAX);
         state.was_accepted.fetch_or(open_stream.is_some(), Ordering::Relaxed);
-        let most = if open_stream.is_some() { STREAM_CLAIM_MAX } else { HTTP_CLAIM_MAX };
+        let most = if open_stream.is_some() { STREAM_CLAIM_MAX } else { http_size };
         let slots = tokio::select! {
             biased;
             () = state.reaches(Phase::Draining) => return Ok(()),
             slots = free_slots(&state, most) => slots,
         };
         let count = slots.num_permits();
-        let mut request = claims.next().expect("a worker has a queue").count(count.min(HTTP_CLAIM_MAX));
+        let mut request =
+            claims.next().expect("a worker has a queue").count(count.min(HTTP_CLAIM_MAX)).preferring(count);
         let has_backlog = groups > 1 && empty_in_a_row < groups;
         if failures > 0 || has_backlog {
             // Without a wait, the server answers immediately. That shows that an outage is over, and keeps an empty
@@ -120,6 +124,9 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
         match claimed {
             Ok(tasks) => {
                 failures = 0;
+                // Claims grow while they return full.
+                let size = if tasks.len() == count { 2 * count } else { tasks.len() };
+                http_size = size.clamp(HTTP_CLAIM_MAX, HTTP_LARGE_CLAIM_MAX);
                 empty_in_a_row = if tasks.is_empty() { groups.min(empty_in_a_row + 1) } else { 0 };
                 state.was_accepted.store(true, Ordering::Relaxed);
                 state.note_claim_result(None);

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use api::json::{Int, Seconds};
+use api::v1::limits::LARGE_CLAIM_BYTES_MAX;
 use api::v1::report::ClaimedTasks;
 use api::v1::task::Task;
 use api::v1::{ClaimBatchBody, ClaimBody};
@@ -18,6 +19,7 @@ use service::error::{MapField, count_too_large, invalid_body};
 use service::wire;
 
 use crate::call::Call;
+use crate::prefer;
 use crate::redirect::Redirects;
 use crate::reply::Reply;
 use crate::route::{ResponseBody, Route};
@@ -38,7 +40,7 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("claimTasks", "Claim several tasks")
         .quota(Quota::Claim)
-        .query(&["worker"])
+        .query(&["worker", "preferCount"])
         .takes::<ClaimBatchBody<'_>>()
         .returns::<ClaimedTasks<'_>>(200)
         .responds(204, ResponseBody::Nothing),
@@ -50,7 +52,7 @@ async fn claim_one(claiming: &Claiming, redirects: &Redirects, call: &Call) -> A
     if let Some(Int(count @ 2..)) = body.count {
         call.warnings.changed("count", count, 1, "use POST /v1/codeq/tasks/claim/batch to claim several tasks");
     }
-    let (position, grants) = claim(claiming, redirects, call, &body, 1).await?;
+    let (position, grants) = claim(claiming, redirects, call, &body, 1, None).await?;
     let Some(grant) = grants.first() else { return Ok(Reply::empty(204).at(position)) };
     Ok(Reply::json(200, |out| leased(grant, &token_of(grant)).write(out)).at(position))
 }
@@ -63,7 +65,9 @@ async fn claim_several(claiming: &Claiming, redirects: &Redirects, call: &Call) 
         Some(Int(count)) if count > 0 => count as u16,
         _ => return Err(invalid_body("count is required and must be at least 1").map_field("count")),
     };
-    let (position, grants) = claim(claiming, redirects, call, &body, count).await?;
+    let larger = prefer::count(&call.head.headers).and_then(|preferred| claiming.larger_count(count, preferred));
+    let bytes_max = larger.map(|_| LARGE_CLAIM_BYTES_MAX);
+    let (position, grants) = claim(claiming, redirects, call, &body, larger.unwrap_or(count), bytes_max).await?;
     if grants.is_empty() {
         return Ok(Reply::empty(204).at(position));
     }
@@ -78,6 +82,7 @@ async fn claim(
     call: &Call,
     body: &ClaimBody<'_>,
     count: u16,
+    bytes_max: Option<usize>,
 ) -> ApiResult<(Position, Vec<Grant>)> {
     let commands = match (&body.command, body.commands.as_deref().unwrap_or_default()) {
         (None, several) => several,
@@ -109,7 +114,7 @@ async fn claim(
     };
     redirects.check(call, claiming.shards_of(claimant.tenant, &claim))?;
     let wait = Millis(body.wait.map_or(0, |Seconds(ms)| ms.max(0) as u64));
-    claiming.claim(claimant, &claim, call.wait(wait), &call.warnings).await
+    claiming.claim(claimant, &claim, bytes_max, call.wait(wait), &call.warnings).await
 }
 
 fn token_of(grant: &Grant) -> String {

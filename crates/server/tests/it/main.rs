@@ -33,6 +33,7 @@ mod history;
 mod http2;
 mod issuer;
 mod keys;
+mod large_claims;
 mod life;
 mod limits;
 mod lists;

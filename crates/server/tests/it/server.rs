@@ -144,6 +144,7 @@ pub(crate) fn settings() -> Settings {
             batch_create_max: 100,
             batch_results_max: 100,
             batch_claim_max: 10,
+            large_claim_max: 100,
             delay_max: Millis::from_secs(3650 * 86_400),
             waiters_max: 10_000,
             waiters_per_tenant_max: 2_000,

@@ -112,6 +112,11 @@ impl Claiming {
         self.limits.batch_claim_max
     }
 
+    /// Returns the number of tasks for a request that prefers more than its `count`, if the limits allow more.
+    pub fn larger_count(&self, count: u16, preferred: usize) -> Option<u16> {
+        u16::try_from(preferred.min(self.limits.large_claim_max)).ok().filter(|&larger| larger > count)
+    }
+
     /// Checks a claim.
     ///
     /// # Errors
@@ -130,7 +135,7 @@ impl Claiming {
         of_queues.chain(self.shards.all().filter(|_| claim.commands.is_empty()))
     }
 
-    /// Claims tasks. If none is ready, waits up to `wait` for one.
+    /// Claims tasks, beyond the first one at most `bytes_max` bytes. If none is ready, waits up to `wait` for one.
     ///
     /// # Errors
     /// A shard is not available, too many requests wait, claims are slowed, or the process is drained.
@@ -138,6 +143,7 @@ impl Claiming {
         &self,
         claimant: Claimant<'_>,
         claim: &ValidClaim<&str>,
+        bytes_max: Option<usize>,
         wait: Millis,
         warnings: &Warnings,
     ) -> ApiResult<Claimed> {
@@ -149,7 +155,8 @@ impl Claiming {
         // Only a small budget of memory makes the size of the tasks matter.
         let Limits { payload_bytes_max, pending_body_bytes_max, .. } = self.limits;
         let can_exceed = usize::from(claim.count) * payload_bytes_max > pending_body_bytes_max;
-        let divide = || self.divide(claimant, claim, can_exceed.then_some(pending_body_bytes_max));
+        let bytes_max = bytes_max.into_iter().chain(can_exceed.then_some(pending_body_bytes_max)).min();
+        let divide = || self.divide(claimant, claim, bytes_max);
         let mut division = divide();
         let (mut position, mut grants) = self.claim_now(&mut division).await.map_err(unavailable)?;
         if claim.free_slots == Some(0) && wait > Millis(0) {

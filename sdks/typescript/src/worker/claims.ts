@@ -11,6 +11,8 @@ import type { Slots } from "./slots.js";
 
 /** Default limit of tasks in a claim on the server. */
 const CLAIM_MAX = 10;
+/** The same limit for the header `Prefer: count`, which older servers ignore. */
+const LARGE_CLAIM_MAX = 100;
 /** Default limit of queues in a claim on the server. */
 const QUEUES_MAX = 100;
 /** Limit of concurrent claims. */
@@ -66,8 +68,8 @@ export class Claims {
 
   async #claimAll(): Promise<void> {
     const { keeper, slots, draining } = this.#worker;
-    for (let failures = 0; !draining.aborted; ) {
-      const count = slots.take(CLAIM_MAX);
+    for (let failures = 0, size = CLAIM_MAX; !draining.aborted; ) {
+      const count = slots.take(size);
       if (count === 0) {
         await slots.changed();
         // Many slots become free in the same turn of the event loop. One claim fills them all.
@@ -83,6 +85,7 @@ export class Claims {
         failures += 1;
         await this.#failed(CodeqError.from(error), failures);
       }
+      size = nextSize(count, tasks.length);
       slots.release(count - tasks.length);
       for (const task of tasks) this.#worker.start(task);
       // Handlers that end at once free their slots for the next claim. A server in memory lets no other code run either.
@@ -97,8 +100,9 @@ export class Claims {
     // Without a wait, the server answers at once, which shows that an outage is over.
     const waitMs = isAfterFailure ? 0 : this.#waitMs();
     const order = this.#worker.queues.length > 1 ? "priority" : undefined;
-    const json = JSON.stringify({ commands, count, order, instance, leaseSeconds: leaseMs / 1000, waitSeconds: waitMs / 1000 });
-    return { json, waitMs };
+    const times = { leaseSeconds: leaseMs / 1000, waitSeconds: waitMs / 1000 };
+    const json = JSON.stringify({ commands, count: Math.min(count, CLAIM_MAX), order, instance, ...times });
+    return { json, waitMs, prefer: count > CLAIM_MAX ? `count=${count}` : undefined };
   }
 
   #waitMs(): number {
@@ -139,4 +143,9 @@ export class Claims {
     const wait = isUnknown(error) ? pauseAfterLossMs(failures, servers, named) : Math.max(pauseMs(failures), named);
     if (wait > 0) await sleep(wait, undefined, { signal }).catch(() => undefined);
   }
+}
+
+/** Returns the number of slots that the next claim may take. Claims grow while they return full. */
+function nextSize(count: number, received: number): number {
+  return Math.max(CLAIM_MAX, Math.min(received === count ? 2 * count : received, LARGE_CLAIM_MAX));
 }

@@ -27,13 +27,12 @@ from celery.platforms import EX_OK
 from celery.worker import state as worker_state
 
 from .. import attempts
-from ..attempts import Claimant, Report
+from ..attempts import CLAIM_MAX, Claimant, Report
 from ..calls import pause
 from ..convert import dump
 from ..errors import Error, Refused
 from ..job import Job
 from ..task import Task
-from ..worker.claims import CLAIM_MAX
 from ..worker.identity import worker_header
 from ..worker.leases import Held, Leases
 from ..worker.reports import Reports

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from .. import attempts
+from ..attempts import CLAIM_MAX, LARGE_CLAIM_MAX
 from ..calls import pause, pause_after_loss
 from ..errors import Error, OutcomeUnknown, Refused
 from ..function import Many, TaskFunction
@@ -28,8 +29,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("codeq")
 
-CLAIM_MAX = 10
-"""Default limit of the server for the tasks in a claim."""
 QUEUES_MAX = 100
 """Limit of the server for the queues in a claim."""
 CLAIMERS_MAX = 4
@@ -84,10 +83,10 @@ class Claims:
         self._slots.close()
 
     async def _run(self) -> None:
-        failures = 0
+        failures, size = 0, CLAIM_MAX
         while not self._ended.is_set():
             group = next(self._turns)
-            count = await self._slots.take(1 if group.many else min(CLAIM_MAX, self._claimant.slots))
+            count = await self._slots.take(1 if group.many else min(size, self._claimant.slots))
             if not count:
                 return
             calls: list[list[Task]] = []
@@ -99,6 +98,7 @@ class Claims:
                     calls = await self._gather(group, group.many, wait)
                 else:
                     calls = [[task] for task in await self._claim(group, count, wait)]
+                    size = _next_size(count, len(calls))
                 failures = 0
                 self._note_outage(None)
             except Refused as refusal:
@@ -160,3 +160,8 @@ class Claims:
         else:
             log.info("a server accepts claims again")
         emit(self._app.hooks, Event("outage" if error else "recovered", error=error))
+
+
+def _next_size(count: int, received: int) -> int:
+    """Returns the number of slots that the next claim may take. Claims grow while they return full."""
+    return max(CLAIM_MAX, min(2 * count if received == count else received, LARGE_CLAIM_MAX))

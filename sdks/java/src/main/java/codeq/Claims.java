@@ -17,6 +17,8 @@ final class Claims {
     /** The server's default limits of tasks and queues in a claim. */
     private static final int TASKS = 10;
     private static final int QUEUES = 100;
+    /** The limit of tasks for the header {@code Prefer: count}, which older servers ignore. */
+    private static final int PREFERRED_TASKS = 100;
     private static final int THREADS = 4;
     /**
      * Short because a stopping worker waits for the answers to its claims. If it closed their connections, it would
@@ -111,7 +113,8 @@ final class Claims {
         int failures = 0;
         // The number of claims in a row that found no task.
         int empty = 0;
-        for (int count = takeSlots(); count > 0; count = takeSlots()) {
+        int size = TASKS;
+        for (int count = takeSlots(size); count > 0; count = takeSlots(size)) {
             // Without a wait, the answer shows at once that an outage is over, or that another group may have tasks.
             boolean isWaiting = hasWorked && failures == 0 && empty >= groups.size() - 1;
             List<Wire.TaskData> tasks = List.of();
@@ -127,6 +130,8 @@ final class Claims {
             } finally {
                 slots.giveBack(count - tasks.size());
             }
+            // Claims grow while they return full.
+            size = Math.max(TASKS, Math.min(tasks.size() == count ? 2 * count : tasks.size(), PREFERRED_TASKS));
             firstAnswer.countDown();
             tasks.forEach(begin);
             // Handlers that return at once free their slots for the next claim.
@@ -138,12 +143,12 @@ final class Claims {
         }
     }
 
-    private int takeSlots() {
+    private int takeSlots(int size) {
         while (true) {
             // A handler that the executor ran on this thread may have left it interrupted.
             Thread.interrupted();
             try {
-                return slots.take(TASKS);
+                return slots.take(size);
             } catch (InterruptedException interruption) {
                 Worker.LOG.log(Level.DEBUG, "a claim is interrupted");
             }
@@ -154,10 +159,13 @@ final class Claims {
         var queues = groups.get(Math.floorMod(turn.getAndIncrement(), groups.size()));
         // By priority, no queue starves another one of the same priority.
         var call = Call.post(Call.TASKS + "/claim/batch", Wire.object(
-                "commands", queues, "count", count, "leaseSeconds", NewTask.seconds(lease), "waitSeconds", waitMs / 1000.0,
-                "order", queues.size() > 1 ? "priority" : null, "instance", instance));
+                "commands", queues, "count", Math.min(count, TASKS), "leaseSeconds", NewTask.seconds(lease),
+                "waitSeconds", waitMs / 1000.0, "order", queues.size() > 1 ? "priority" : null, "instance", instance));
         call.once().ofWorker(hasWorked ? RETRY.toNanos() : 0).header("User-Agent", Identity.AGENT + " (" + slots.count + " slots)");
         call.header("Codeq-Worker", process);
+        if (count > TASKS) {
+            call.header("Prefer", "count=" + count);
+        }
         call.wait = TimeUnit.MILLISECONDS.toNanos(waitMs);
         call.isGivenUp = slots::isStopping;
         var answer = client.send(call, Wire.Tasks.class).value();
