@@ -81,6 +81,17 @@ impl ProducerSession {
     }
 }
 
+impl NewTask {
+    /// Makes a request with this task safe to repeat with [`Client::send`](crate::Client::send): a task without an
+    /// idempotency key, or a debounced one, gets the key of a new producer session. Call it after all other methods.
+    /// [`Client::create`](crate::Client::create) needs no such call.
+    #[must_use]
+    pub fn in_new_session(mut self) -> NewTask {
+        drop(ProducerSession::default().add_keys(std::slice::from_mut(&mut self)));
+        self
+    }
+}
+
 /// Returns a task that [`Unsettled::conclude`] has named, without the key that the session has given it.
 pub(crate) fn without_key(task: NewTask) -> NewTask {
     let has_own_key = task.extra().session_key.is_some();

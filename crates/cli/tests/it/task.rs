@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::process::{Codeq, End, codeq, run};
+use crate::process::{Codeq, End, codeq, eventually, request, run};
 
 /// A server with storage in memory, and its client commands.
 pub(crate) struct MemoryServer {
@@ -368,5 +368,25 @@ fn a_result_is_sent_unchanged() {
     let result = r#"{"n":12345678901234567890123,"a":1.10}"#;
     let completed = server.run(&["task", "complete", &id, result, "--field", "result"]);
     assert_eq!(completed.output.trim_end(), result);
+    server.stop();
+}
+
+/// Goal: only a debounced creation needs a producer session, without which its retry could create a second task.
+#[test]
+fn a_debounced_creation_has_a_session_key() {
+    let server = MemoryServer::start(&[]);
+    let sessions = || {
+        let metrics = request(server.url().trim_start_matches("http://"), "/metrics", None, None).ok()?.body;
+        metrics
+            .lines()
+            .find(|line| line.starts_with("codeq_producer_sessions"))?
+            .rsplit(' ')
+            .next()?
+            .parse::<u32>()
+            .ok()
+    };
+    server.line("task create mail 1");
+    server.line("task create index 1 --idempotency-key k --idempotency-mode debounce");
+    assert_eq!(eventually("a session exists", || sessions().filter(|count| *count > 0)), 1);
     server.stop();
 }

@@ -85,7 +85,8 @@ pub(super) async fn create(client: Client, args: &CreateArgs, completed: &Cell<b
     }
     let payload = read_json("payload", args.payload.as_deref().unwrap_or("-"))?;
     let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
-    let body = serde_json::to_string(&args.task(&payload)?.idempotency_key(&key)).map_err(anyhow::Error::from)?;
+    let task = args.task(&payload)?.idempotency_key(&key).in_new_session();
+    let body = serde_json::to_string(&task).map_err(anyhow::Error::from)?;
     let answer = client.send(AnyRequest::post("/v1/codeq/tasks", body, Repeat::Always)).await?;
     if args.wait.is_none() {
         args.call.print(&answer);
