@@ -194,6 +194,33 @@ async fn a_rerun_needs_the_records_of_its_tasks() {
     server.stop().await;
 }
 
+/// Goal: the rerun of a task warns if, and only if, one of its inputs is a discarded child. A skip ends its wait.
+#[tokio::test]
+async fn a_rerun_warns_of_a_discarded_input() {
+    let server = Running::open().await;
+    let client = server.client();
+    let tasks = json!([step("f", &[]), with(step("p", &["f"]), &json!({"ifFailed": "run"}))]);
+    let batch = client.post("/batches", json!({"tasks": tasks, "open": true})).await.expect(201);
+    let path = format!("/batches/{}", text(&batch, "batchId"));
+    let failed = claim(&client, "f").await;
+    report(&client, &failed, "result", json!({"status": "FAILED", "error": "no"})).await.expect(200);
+    let parent = claim(&client, "p").await;
+    report(&client, &parent, "children", json!({"tasks": [step("c", &[])]})).await.expect(200);
+    complete(&client, &parent).await;
+    work(&client, "c", &json!({})).await;
+    client.post(&format!("{path}/tasks"), json!({"tasks": [step("d", &["c"])]})).await.expect(200);
+    work(&client, "d", &json!({})).await;
+
+    client.post(&format!("/tasks/{}/redrive", text(&failed, "id")), json!({})).await.expect(200);
+    work(&client, "f", &json!({})).await;
+    work(&client, "p", &json!({})).await;
+    let rerun = repair(&client, &batch, "rerun", json!("d")).await.expect(200);
+    assert!(text(&rerun["warnings"][0], "detail").contains("depends on task 2, which the batch has discarded"));
+    assert_eq!(repair(&client, &batch, "rerun", json!("p")).await.expect(200).get("warnings"), None);
+    assert_eq!(repair(&client, &batch, "skip", json!("d")).await.expect(200)["counts"]["waiting"], 0);
+    server.stop().await;
+}
+
 /// Goal: a redrive with another payload replaces the children, also those with keys, unless it keeps the saved state.
 #[tokio::test]
 async fn a_new_payload_discards_the_children() {

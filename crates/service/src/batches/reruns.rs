@@ -53,6 +53,13 @@ impl Batches {
             let detail = "ifFailed has cancelled the task; redrive, rerun or skip the one that has failed";
             return Err(of_task(Code::InvalidDependency, detail));
         }
+        if let Some(on) = superseded_dependency(&change, &part).await? {
+            let detail = format!(
+                "the task depends on task {on}, which the batch has discarded, so it cannot get that result; \
+                 rerun the task that has added it, or skip it"
+            );
+            caller.warnings.add("task", detail);
+        }
         self.shards.admit(caller.tenant(), Demand::AddsToBatch)?;
         let (own, _) =
             definition(Item { shards: &self.shards, batch: &batch, part: &part, freshness: Freshness::Linearizable })
@@ -147,6 +154,20 @@ async fn read_from(change: &Change<'_>, from: u32) -> ApiResult<(Position, Batch
     let (position, found) = stored::find(change.shards, &of, Freshness::Linearizable, None).await?;
     let batch = stored::view(change.shards, &found.ok_or_else(not_found)?, &of).await?;
     if batch.tenant == *change.tenant { Ok((position, batch)) } else { Err(not_found()) }
+}
+
+/// Returns the number of a superseded task on which `part` depends. Such a task never completes.
+async fn superseded_dependency(change: &Change<'_>, part: &PartView) -> ApiResult<Option<u32>> {
+    let mut next = part.depends_on.first();
+    while let Some(&from) = next {
+        let tasks = read_from(change, from).await?.1.tasks;
+        let mut superseded = tasks.iter().filter(|task| task.standing == Standing::Superseded).map(|task| task.number);
+        if let Some(number) = superseded.find(|number| part.depends_on.binary_search(number).is_ok()) {
+            return Ok(Some(number));
+        }
+        next = tasks.last().and_then(|last| part.depends_on.iter().find(|on| **on > last.number));
+    }
+    Ok(None)
 }
 
 /// Checks a request, and finds its task. Of several with the name, only that of the producer can be meant.
