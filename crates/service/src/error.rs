@@ -195,8 +195,9 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         Rejection::StorageQuota { most } => {
             let detail = format!(
                 "the tenant has reached its quota of {most} stored bytes in this shard, which includes ended tasks; \
+                 `codeq usage` shows what takes the most. For live tasks, let workers finish them. For ended ones, \
                  wait for their retention, or run `codeq task cleanup --older-than 0s`, which deletes them with their \
-                 results. `codeq usage` shows whether other data takes more, such as live tasks or values"
+                 results"
             );
             Problem::new(Code::QuotaExceeded, detail).retry_after(5_000)
         }

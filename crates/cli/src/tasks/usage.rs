@@ -5,12 +5,19 @@ use std::process::ExitCode;
 use api::v1::usage::{NodeUsage, UsageReport};
 use client::AnyRequest;
 
+use crate::output;
+use crate::output::record::Format;
 use crate::output::table::{cells, columns};
 use crate::tasks::call::{CallArgs, call};
 
 pub(crate) fn run(args: &CallArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
-        args.print_as(&client.send(AnyRequest::get("/v1/codeq/usage")).await?, to_text)
+        let answer = client.send(AnyRequest::get("/v1/codeq/usage")).await?;
+        args.print_as(&answer, to_text)?;
+        if args.format() == Format::Table && answer.json::<UsageReport<String>>()?.tenants.len() > 1 {
+            output::note("note: to delete data of a tenant, add --tenant NAME; otherwise you delete that of your own");
+        }
+        Ok(())
     })
 }
 

@@ -1,5 +1,6 @@
 //! An operator of the cluster works in all tenants.
 
+use crate::process::eventually;
 use crate::process::{Codeq, Signal, codeq, eventually, free_ports, ready, run};
 use crate::task::MemoryServer;
 use crate::vocabulary::words;
@@ -97,5 +98,19 @@ fn a_cleanup_frees_the_stored_bytes_of_a_tenant() {
     let table = server.line("tenant storage default");
     assert!(words(&table).ends_with(&["all", "0", "0", "0", "100"]), "{table}");
     assert_eq!(server.json(&["tenant", "storage", "*", "--max-bytes", "none"]).get("maxBytes"), None);
+    server.stop();
+}
+
+/// Goal: an operator who sees the usage of several tenants learns that a deletion needs `--tenant`.
+#[test]
+fn the_usage_of_several_tenants_warns_of_the_default_tenant() {
+    let server = MemoryServer::start(&[]);
+    server.line("task create mail 1");
+    server.line("task create mail 1 --tenant acme");
+    let all = eventually("both tenants are counted", || {
+        Some(server.run(&["usage", "--tenant", "*"])).filter(|end| end.output.contains("acme"))
+    });
+    assert!(all.log.contains("add --tenant NAME"), "{all:?}");
+    assert_eq!(server.run(&["usage", "--tenant", "acme"]).log, "");
     server.stop();
 }

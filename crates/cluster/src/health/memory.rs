@@ -57,7 +57,7 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     state.health.is_short_of_memory.store(memory.exceeds(SHORT_PERCENT, false), Ordering::Relaxed);
     let refusal = match state.is_bloated() {
         true => "the other members need far less, so only this node refuses new tasks; restart it",
-        false => "new tasks are refused",
+        false => "new tasks are refused, first those of the largest tenant",
     };
     let reserved = state.health.reserved_memory.load(Ordering::Relaxed);
     let needed = Memory { used: memory.used + reserved, ..memory };
