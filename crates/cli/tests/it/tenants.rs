@@ -1,6 +1,5 @@
 //! An operator of the cluster works in all tenants.
 
-use crate::process::eventually;
 use crate::process::{Codeq, Signal, codeq, eventually, free_ports, ready, run};
 use crate::task::MemoryServer;
 use crate::vocabulary::words;
@@ -110,7 +109,7 @@ fn the_usage_of_several_tenants_warns_of_the_default_tenant() {
     let all = eventually("both tenants are counted", || {
         Some(server.run(&["usage", "--tenant", "*"])).filter(|end| end.output.contains("acme"))
     });
-    assert!(all.log.contains("add --tenant NAME"), "{all:?}");
-    assert_eq!(server.run(&["usage", "--tenant", "acme"]).log, "");
+    assert!(all.output.contains("add --tenant NAME"), "{all:?}");
+    assert!(!server.line("usage --tenant acme").contains("--tenant"));
     server.stop();
 }

@@ -15,7 +15,7 @@ async fn fill(server: &Running, payload: &Value, requests: usize, tasks: usize) 
 async fn claimed(server: &Running, preference: &str) -> usize {
     let client = server.client().header("Prefer", preference);
     let answer = client.post("/tasks/claim/batch", json!({"commands": ["mail"], "count": 10})).await.expect(200);
-    answer["tasks"].as_array().unwrap().len()
+    answer["tasks"].as_array().expect("it is a list").len()
 }
 
 /// Goal: the preference raises the count up to the limit. It never lowers it, and an invalid one is ignored.
