@@ -66,8 +66,11 @@ test("find an order, read its failure, and redrive the tasks with that error", a
     await expect(attempt).toContainText(`on ${processes.node}`);
 
     await test.step("find an order of the Python worker", () => find(100_015));
-    await expect(stack).toContainText(/Traceback.*charge\.py", line \d+, in charge.*KeyError: 'last4'/s);
-    await expect(log).toContainText("charging order 100015");
+    // The standard error of a program is both its log and its stack trace, and appears once.
+    await expect(log).toContainText(
+      /charging order 100015.*Traceback.*charge\.py", line \d+, in charge.*KeyError: 'last4'/s,
+    );
+    await expect(stack).toHaveCount(0);
     await attempt.getByRole("link", { name: processes.python }).click();
     await expect(page.getByRole("row", { name: processes.python })).toContainText(`host ${hostname()}`);
     await page.goBack();

@@ -1,5 +1,5 @@
 /** Who fills a server, and with what. */
-import type { Batch } from "../src/types";
+import type { Batch, Queue } from "../src/types";
 import { Cluster, TOKENS } from "./support/cluster";
 import { axe, create, expect, open, signIn, test } from "./support/dashboard";
 import { call } from "./support/traffic";
@@ -50,9 +50,16 @@ test("follow an alarm to a refused tenant", async ({ page, context }) => {
 test("a batch says that its children are refused", async ({ page, context }) => {
   const cluster = await Cluster.start({ nodes: 1 });
   try {
-    const tasks = Array.from({ length: 10 }, (_, payload) => ({ command: "test.parent", payload }));
-    const batch = await call<Batch>(cluster.url, TOKENS.admin, "v1/codeq/batches", { tasks });
-    // Children have a margin beyond the limit.
+    const createBatch = (length: number): Promise<Batch | undefined> => {
+      const tasks = Array.from({ length }, (_, payload) => ({ command: "test.parent", payload }));
+      return call<Batch>(cluster.url, TOKENS.admin, "v1/codeq/batches", { tasks });
+    };
+    const batch = await createBatch(10);
+    // Children have a margin of 10,000 tasks beyond the limit.
+    await createBatch(10_000);
+    const ready = async (): Promise<number | undefined> =>
+      (await call<Queue>(cluster.url, TOKENS.admin, "v1/codeq/queues/test.parent"))?.ready;
+    await expect.poll(ready).toBe(10_010);
     cluster.kill("node-a");
     await cluster.restart("node-a", ["--limits-max-live-tasks", "2"]);
     await signIn(context, cluster.url, TOKENS.admin);
