@@ -28,6 +28,7 @@ from kombu import Connection, Exchange, Queue
 from kombu.exceptions import ChannelError, OperationalError
 
 from codeq import Codeq, Refused, Unavailable
+from codeq.attempts import CLAIM_MAX
 from codeq.calls import Answer, Attempt, Missed
 from codeq.celery import packing
 from codeq.celery.backend import CALLBACK_PAUSE, CHORD_LIFETIME_MIN
@@ -39,7 +40,7 @@ from codeq.celery.revoking import LONG_AGO
 from codeq.celery.settings import Settings, warn_of_no_effect
 from codeq.celery.values import KEY_MAX, KEYS_MAX, Stored, Values
 from codeq.http.client import Http
-from codeq.worker.claims import CLAIM_MAX, QUEUES_MAX
+from codeq.worker.claims import QUEUES_MAX
 
 TRANSPORT = "codeq.celery:Transport"
 
