@@ -1,13 +1,14 @@
 /** Workers keep every task that a server has granted them. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import type { ServerResponse } from "node:http";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Codeq, type Job } from "../src/index.js";
 import { block } from "./handlers.js";
-import { all, startFake, startServer } from "./server.js";
+import { all, answerEmpty, startFake, startServer } from "./server.js";
 import { assertTimely, IS_TIMED, LONGEST_MS, until } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
@@ -123,6 +124,42 @@ test("a worker extends a lease by the length that the queue grants", async () =>
   // A stall can cost an attempt. Without extensions, each attempt fails.
   assert.deepEqual(await (await codeq.create("short", 0, { maxAttempts: 10 })).result(), {});
   assertTimely((await worker.stop()).lost === 0, "a lease is lost");
+});
+
+/** Returns why a handler with a time limit is interrupted, if the extensions of its lease get `answers` and then fail. */
+async function interruptionAfter(limitSeconds: number, leaseMs: number, answers: object[]): Promise<string | undefined> {
+  const tasks = [{ id: "a", command: "a", leaseToken: "1", leaseMs, attemptTimeoutSeconds: limitSeconds }];
+  const fake = await startFake(({ url = "" }, response) => {
+    if (url.includes("claim") && tasks.length === 0) answerEmpty(response);
+    else if (url.includes("claim")) response.end(JSON.stringify({ tasks: tasks.splice(0) }));
+    else if (!url.includes("heartbeat")) response.end('{"results":[{"result":{"status":"requeued"}}]}');
+    else if (answers.length > 0) response.end(JSON.stringify({ results: answers.splice(0, 1) }));
+    else response.writeHead(503).end();
+  });
+  await using client = new Codeq({ endpoints: fake.url });
+  let interruption: string | undefined;
+  const handler = async (_: unknown, job: Job): Promise<void> => {
+    if (!job.signal.aborted) await once(job.signal, "abort");
+    ({ interruption } = job);
+  };
+  const worker = client.worker({ a: handler }, { concurrency: 1, onEvent: () => undefined });
+  await until("the handler is interrupted", () => interruption);
+  await worker.stop();
+  await fake.stop();
+  return interruption;
+}
+
+test("a lease that ends with the time limit is not reported as lost", async () => {
+  const lost = { code: "lease_lost", error: "the lease has ended" };
+  const interruptions = await Promise.all([
+    interruptionAfter(4, 4_000, []),
+    // The server reaches the limit first.
+    interruptionAfter(4, 4_000, [{ leaseMs: 1 }, lost]),
+    interruptionAfter(3_600, 1_000, []),
+    // A forced cancellation, long before the limit.
+    interruptionAfter(3_600, 6_000, [{ leaseMs: 6_000 }, lost]),
+  ]);
+  assert.deepEqual(interruptions, ["timeout", "timeout", "lease_lost", "lease_lost"]);
 });
 
 test("the time limit of an attempt interrupts its handler and frees its slot", async () => {

@@ -21,15 +21,13 @@ import { dateOf, type Dependency, type TaskRecord, taskPath, traceOf } from "../
 import { TIMER_MAX_MS } from "../time.js";
 import { Capacity } from "./capacity.js";
 import { fetchOmitted } from "./dependencies.js";
-import { isLeaseLost } from "./leases.js";
+import { BEFORE_LIMIT_MS, isLeaseLost } from "./leases.js";
 import { ServerLink } from "./link.js";
 import { type Logs, UnsentLog } from "./logs.js";
 import type { Outcome } from "./reports.js";
 
 /** How long a handler may continue after its lease was lost. Then the worker gives its slot to another task. */
 const AFTER_LOSS_MS = 5_000;
-/** An attempt fails this long before its time limit, so that the server gets the cause before the lease ends. */
-const BEFORE_LIMIT_MS = 100;
 /** The largest result that a server can be configured to accept. A server may close the connection before it has read a larger one. */
 const RESULT_BYTES_MAX = 3 << 20;
 /** The same for all artifacts of a result, in Base64: the server's limit for bodies, less the result. */

@@ -4,6 +4,7 @@
  *
  * A lease counts as lost if the server says so, or if the worker could not extend it within nine tenths of its length: a worker without a
  * connection must not assume that it still holds the task. The length counts from the sending of the last granted request.
+ * A lease that lasts until the time limit of its attempt needs no extension, so its end counts as that limit.
  */
 import { type Calls, post } from "../calls.js";
 import { CodeqError, type Interruption, type Problem } from "../errors.js";
@@ -18,6 +19,8 @@ const LOOK_MIN_MS = 20;
 const LOOK_MAX_MS = 5_000;
 /** Time that the answer to an extension gets at least, before the worker tries another server. */
 const ANSWER_MIN_MS = 2_000;
+/** An attempt fails this long before its time limit, so that the server gets the cause before the lease ends. */
+export const BEFORE_LIMIT_MS = 100;
 
 /** Receives the reason for which the handler of the lease `key` should stop. */
 export type Interrupt = (key: string, reason: Interruption) => void;
@@ -30,6 +33,10 @@ interface Lease {
   lengthMs: number;
   /** The time from which the length counts. */
   since: number;
+  /** The time at which the attempt reaches its time limit. */
+  readonly limitAt: number;
+  /** The latest end that was granted. A slow answer makes an extension seem to shorten the lease. */
+  endAt: number;
   /** Whether an extension is in flight. */
   isAsking: boolean;
   isLost: boolean;
@@ -46,6 +53,10 @@ export function leaseKey({ id, leaseToken = "" }: TaskRecord): string {
 export function isLeaseLost(error: unknown): boolean {
   const codes = ["lease_lost", "not_in_progress", "not_owner", "task_not_found"];
   return error instanceof CodeqError && codes.includes(error.code);
+}
+
+function lastsUntilLimit({ endAt, limitAt }: Lease): boolean {
+  return endAt >= limitAt - BEFORE_LIMIT_MS;
 }
 
 export class Leases {
@@ -67,7 +78,9 @@ export class Leases {
     const key = leaseKey(task);
     const lengthMs = task.leaseMs ?? this.#leaseMs;
     const since = performance.now();
-    this.#held.set(key, { key, task: task.id, token: task.leaseToken, lengthMs, since, isAsking: false, isLost: false });
+    const limitAt = since + (task.attemptTimeoutSeconds ?? Infinity) * 1000;
+    const endAt = since + lengthMs;
+    this.#held.set(key, { key, task: task.id, token: task.leaseToken, lengthMs, since, limitAt, endAt, isAsking: false, isLost: false });
     this.#lookSoon(lengthMs, since);
   }
 
@@ -104,7 +117,7 @@ export class Leases {
     for (const lease of this.#held.values()) {
       if (lease.isLost) continue;
       const age = now - lease.since;
-      if (age >= lease.lengthMs * 0.9) this.#lose(lease);
+      if (lastsUntilLimit(lease) ? now >= lease.limitAt : age >= lease.lengthMs * 0.9) this.#lose(lease);
       else if (age >= lease.lengthMs / 3 && !lease.isAsking) due.push(lease);
       this.#lookSoon(lease.lengthMs, now);
     }
@@ -147,12 +160,15 @@ export class Leases {
     }
     lease.since = sent;
     lease.lengthMs = item.leaseMs;
+    lease.endAt = Math.max(lease.endAt, sent + item.leaseMs);
     this.#lookSoon(lease.lengthMs, performance.now());
     if (item.cancelRequested) this.#interrupt(lease.key, "cancelled");
   }
 
   #lose(lease: Lease): void {
     lease.isLost = true;
-    this.#interrupt(lease.key, "lease_lost");
+    // The server counts the time limit from the claim, so it can reach it before the timer of the attempt does.
+    const hasExpired = performance.now() >= lease.since + lease.lengthMs;
+    this.#interrupt(lease.key, hasExpired && lastsUntilLimit(lease) ? "timeout" : "lease_lost");
   }
 }
