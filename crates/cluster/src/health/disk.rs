@@ -81,7 +81,8 @@ impl HealthState {
         // The floor is there for SQLite's logs, so they do not use the margin.
         let free = self.free_for_rows(space) + self.sqlite_log_bytes.load(Ordering::Relaxed).min(floor / 4 * 3);
         let wanted = if low > 0 { low + self.reserved_disk.load(Ordering::Relaxed) } else { 0 };
-        Overdraft { used: wanted.saturating_sub(free), margin: low - floor }
+        let unsaved = self.unsaved_disk.load(Ordering::Relaxed);
+        Overdraft { used: wanted.saturating_sub(free), margin: low - floor, unsaved }
     }
 
     fn measure_space(&self, directory: &Path) -> Option<Space> {

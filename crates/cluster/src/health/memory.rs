@@ -90,7 +90,8 @@ impl HealthState {
         let percent = self.memory_budget.load(Ordering::Relaxed) / 100;
         let needed = self.memory().unwrap_or(0) + self.reserved_memory.load(Ordering::Relaxed);
         let margin = percent * (EXHAUSTED_PERCENT - CRITICAL_PERCENT);
-        Overdraft { used: if margin > 0 { needed.saturating_sub(percent * CRITICAL_PERCENT) } else { 0 }, margin }
+        let used = if margin > 0 { needed.saturating_sub(percent * CRITICAL_PERCENT) } else { 0 };
+        Overdraft { used, margin, unsaved: 0 }
     }
 }
 

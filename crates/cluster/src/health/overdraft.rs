@@ -10,12 +10,19 @@ pub struct Overdraft {
     pub used: u64,
     /// The size of the margin.
     pub margin: u64,
+    /// The rows that `used` counts because a checkpoint will write them. While it does, they count twice.
+    pub unsaved: u64,
 }
 
 impl Overdraft {
     /// Returns the part of the margin that is used.
     pub fn depth(self) -> f64 {
         self.used as f64 / self.margin.max(1) as f64
+    }
+
+    /// Returns the part of the margin that is used at least: without the rows that can count twice.
+    pub fn least_depth(self) -> f64 {
+        Overdraft { used: self.used.saturating_sub(self.unsaved), ..self }.depth()
     }
 
     pub(crate) fn deeper(self, other: Option<Overdraft>) -> Overdraft {

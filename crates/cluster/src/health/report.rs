@@ -208,9 +208,10 @@ impl Report {
                 bytes.put_u64(*digest);
             }
         }
-        for Overdraft { used, margin } in diagnosis.overdrafts.iter().flat_map(|of| [of.memory, of.disk]) {
+        for Overdraft { used, margin, unsaved } in diagnosis.overdrafts.iter().flat_map(|of| [of.memory, of.disk]) {
             bytes.put_varint(used);
             bytes.put_varint(margin);
+            bytes.put_varint(unsaved);
         }
         bytes
     }
@@ -277,7 +278,8 @@ impl Report {
             diagnosis.digests.push(digests.collect::<Result<_, Malformed>>()?);
         }
         if !reader.is_empty() {
-            let mut next = || Ok(Overdraft { used: reader.varint()?, margin: reader.varint()? });
+            let mut next =
+                || Ok(Overdraft { used: reader.varint()?, margin: reader.varint()?, unsaved: reader.varint()? });
             diagnosis.overdrafts = Some(Overdrafts { memory: next()?, disk: next()? });
         }
         // Newer versions may append fields.
@@ -394,7 +396,8 @@ mod tests {
         };
         let alarms = Alarm::LATER.map(|alarm| (alarm, alarm.name().to_owned(), Millis(7))).to_vec();
         let digests = vec![Digests::from([(Index(9), u64::MAX)]), Digests::new()];
-        let (memory, disk) = (Overdraft { used: 9, margin: 10 }, Overdraft { used: 0, margin: 1 << 30 });
+        let memory = Overdraft { used: 9, margin: 10, unsaved: 0 };
+        let disk = Overdraft { used: 0, margin: 1 << 30, unsaved: 11 };
         let overdrafts = Some(Overdrafts { memory, disk });
         let diagnosis =
             Diagnosis { findings, alarms, sync: Some(Millis(8)), memory: Some(1 << 30), digests, overdrafts };

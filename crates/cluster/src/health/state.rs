@@ -56,6 +56,8 @@ pub(crate) struct HealthState {
     pub(crate) reserved_disk: AtomicU64,
     /// See [`crate::Handle::expect_disk_use`].
     pub(crate) expected_disk: AtomicU64,
+    /// See [`crate::Handle::set_unsaved_bytes`].
+    pub(crate) unsaved_disk: AtomicU64,
     /// A member may be short of memory. Changes only while `reports` is locked.
     pub(super) may_lack_memory: AtomicBool,
     /// This node must free memory, although the cluster refuses new tasks already.

@@ -117,6 +117,7 @@ impl Admission {
         let staying_tasks: u64 = usage.iter().map(|shard| shard.staying_tasks).sum();
         let drain_max = (self.node.memory_budget().unwrap_or(0) / DRAIN_PART).min(DRAIN_BYTES_MAX);
         self.node.reserve(memory + (staying_tasks * DRAIN_BYTES_PER_TASK).min(drain_max), disk);
+        self.node.set_unsaved_bytes(usage.iter().map(|shard| shard.unsaved_bytes).sum());
         self.node.expect_disk_use(usage.iter().map(|shard| shard.expected_bytes).sum());
         let mut growth = self.recent_growth.lock();
         *growth = [0, growth[0]];

@@ -18,9 +18,12 @@ pub(super) fn level(overdraft: Overdraft, weight: f64, growth: u64) -> Level {
     // `left`: the unused part of a range.
     let refuses = |left: f64| left <= 1.0 && weight >= left.powi(3);
     let spare = overdraft.margin as f64 - overdraft.used as f64 - growth as f64;
+    // Endless growth stops at the start of the last part. Its rows count twice during their checkpoint, and that must
+    // not refuse the quiet tenants.
+    let depth = overdraft.depth().min(overdraft.least_depth().max(1.0 - LAST_PART));
     if refuses(spare / (overdraft.margin as f64 * LAST_PART).clamp(1.0, LAST_BYTES_MAX)) {
         Level::RefusesGrowth
-    } else if refuses(1.0 - overdraft.depth()) {
+    } else if refuses(1.0 - depth) {
         Level::RefusesNewWork
     } else {
         Level::Enough
@@ -31,7 +34,16 @@ pub(super) fn level(overdraft: Overdraft, weight: f64, growth: u64) -> Level {
 mod tests {
     use super::*;
 
-    /// Goal: each weight through the margin, in steps of a tenth. `n` refuses new work, and `g` also growth.
+    /// Returns the levels through a margin of 1,000 bytes, in tenths. `n` refuses new work, and `g` also growth.
+    fn levels(weight: f64, unsaved: u64) -> String {
+        let letter = |tenths: u64| match level(Overdraft { used: tenths * 100, margin: 1_000, unsaved }, weight, 0) {
+            Level::Enough => '.',
+            Level::RefusesNewWork => 'n',
+            Level::RefusesGrowth => 'g',
+        };
+        (0..12).map(letter).collect()
+    }
+
     #[test]
     fn large_tenants_are_refused_first_and_growth_last() {
         for (weight, expected) in [
@@ -41,19 +53,23 @@ mod tests {
             (0.01, "........nngg"),
             (0.0, "..........gg"),
         ] {
-            let letter = |tenths: u64| match level(Overdraft { used: tenths * 100, margin: 1_000 }, weight, 0) {
-                Level::Enough => '.',
-                Level::RefusesNewWork => 'n',
-                Level::RefusesGrowth => 'g',
-            };
-            assert_eq!((0..12).map(letter).collect::<String>(), expected, "{weight}");
+            assert_eq!(levels(weight, 0), expected, "{weight}");
+        }
+    }
+
+    /// Goal: rows that may count twice refuse no quiet tenant. They still count for the others, and for growth.
+    #[test]
+    fn a_checkpoint_does_not_refuse_a_quiet_tenant() {
+        assert_eq!([levels(0.002, 0), levels(0.002, 200)], [".........ngg", "..........gg"]);
+        for weight in [1.0, 0.5, 0.1] {
+            assert_eq!(levels(weight, 500), levels(weight, 0), "{weight}");
         }
     }
 
     #[test]
     fn growth_must_fit_and_a_large_margin_keeps_one_gib() {
         let margin = 100 << 30;
-        let at = |used_gib: u64, growth| level(Overdraft { used: used_gib << 30, margin }, 1.0, growth);
+        let at = |used_gib: u64, growth| level(Overdraft { used: used_gib << 30, margin, unsaved: 0 }, 1.0, growth);
         assert_eq!([at(98, 0), at(98, 1 << 30)], [Level::RefusesNewWork, Level::RefusesGrowth]);
     }
 }
