@@ -125,6 +125,15 @@ impl Nodes {
         self.cluster.command(0, &Vec::from_iter(arguments.into_iter().chain(["--timeout", "2m"])))
     }
 
+    /// Runs the words of a command that a refusal has advised, and confirms a purge.
+    pub(crate) fn run_advised<'a>(&self, words: impl IntoIterator<Item = &'a str>) -> Result<String> {
+        let mut arguments = Vec::from_iter(words.into_iter().skip(1));
+        if arguments.contains(&"purge") {
+            arguments.push("--yes");
+        }
+        self.run(arguments)
+    }
+
     /// Replaces a node by an empty one, and waits until that one votes. Returns the peak of a node's memory, in MiB.
     pub(crate) fn replace(&mut self, place: usize) -> Result<f64> {
         self.cluster.kill(place)?;

@@ -148,7 +148,7 @@ fn recover(nodes: &Nodes, kind: Kind, disk_mib: u64, producers: &Producers) -> R
         None => return Ok(()),
     };
     println!("running `{command}`");
-    nodes.run(command.split_whitespace().skip(1))?;
+    nodes.run_advised(command.split_whitespace())?;
     if kind == Kind::Large {
         let used = while_progressing(|| {
             Ok(match nodes.used_mib()? {

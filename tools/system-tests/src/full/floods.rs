@@ -192,11 +192,9 @@ impl Flooder {
         let count = names.len();
         while_progressing(|| {
             for name in names.split_off(names.len().saturating_sub(count.div_ceil(20))) {
-                let words = command.split_whitespace().skip(1);
-                let words = words.map(|word| if word == placeholder { &name } else { word });
-                let confirmation = command.contains("purge").then_some("--yes");
-                let words = words.map(|word| if word == "QUEUE" { QUEUE } else { word }).chain(confirmation);
-                nodes.run(words.chain(["--tenant", FLOODER]))?;
+                let words = command.split_whitespace().map(|word| if word == placeholder { &name } else { word });
+                let words = words.map(|word| if word == "QUEUE" { QUEUE } else { word });
+                nodes.run_advised(words.chain(["--tenant", FLOODER]))?;
             }
             Ok(match self.offer()? {
                 Ok(_) => ControlFlow::Break(()),
