@@ -79,6 +79,8 @@ test("a timeout discards the idle connections", LIMIT, async (t) => {
   t.after(fake.stop);
   await using codeq = new Codeq({ endpoints: fake.url, timeoutMs: 500, retryMs: Infinity });
   await Promise.all(Array.from({ length: 8 }, () => codeq.task("a")));
+  // On a slow machine, these calls can already have met a silent connection.
+  unanswered = 0;
   await codeq.task("a");
   assert(unanswered <= 1, `${unanswered} requests used silent connections`);
 });

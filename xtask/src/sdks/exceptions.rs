@@ -76,6 +76,15 @@ const EXCEPTIONS: &[Exception] = &[
     reused_port("0.5.0", &[("sdks/conformance/harness/servers.py", OWN_DATA)]),
     reused_port("0.4.0", &[("sdks/conformance/harness.py", OWN_DATA)]),
     reused_port("0.3.0", &[("sdks/conformance/harness.py", OWN_DATA)]),
+    Exception {
+        release: Some("0.5.0"),
+        with_released_sdk: true,
+        reason: "It also counts the calls that open its connections. On a slow machine, those time out too.",
+        changes: &[("sdks/typescript/test/nodes.test.ts", Replace(
+            "await codeq.task(\"a\");\n  assert(unanswered",
+            "unanswered = 0;\n  await codeq.task(\"a\");\n  assert(unanswered",
+        ))],
+    },
     of("0.5.0", "It expects a refusal that has broken programs of 0.4.0. The SDK warns, unless it is `strict`.", &[
         ("sdks/python/tests/test_versions.py", Skip(&["test_a_record_is_not_replaced_by_its_defaults"])),
     ]),
