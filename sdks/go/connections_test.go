@@ -76,11 +76,13 @@ func TestTimeoutDiscardsSilentConnections(t *testing.T) {
 			var arrived, answered sync.WaitGroup
 			var unanswered atomic.Int32
 			server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) {
+				// Each connection has a pointer of its own here. Its remote address can be that of a closed one.
+				connection := request.Context().Value(http.LocalAddrContextKey)
 				if request.URL.Path == "/first" {
-					first.Store(request.RemoteAddr, true)
+					first.Store(connection, true)
 					arrived.Done()
 					arrived.Wait()
-				} else if _, isSilent := first.Load(request.RemoteAddr); isSilent {
+				} else if _, isSilent := first.Load(connection); isSilent {
 					unanswered.Add(1)
 					<-request.Context().Done()
 				}

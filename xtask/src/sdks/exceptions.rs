@@ -85,6 +85,21 @@ const EXCEPTIONS: &[Exception] = &[
             "unanswered = 0;\n  await codeq.task(\"a\");\n  assert(unanswered",
         ))],
     },
+    Exception {
+        release: Some("0.5.0"),
+        with_released_sdk: true,
+        reason: "It takes a new connection for a closed one, if it gets the same port.",
+        changes: &[
+            ("sdks/go/connections_test.go", Replace(
+                "Store(request.RemoteAddr",
+                "Store(request.Context().Value(http.LocalAddrContextKey)",
+            )),
+            ("sdks/go/connections_test.go", Replace(
+                "Load(request.RemoteAddr",
+                "Load(request.Context().Value(http.LocalAddrContextKey)",
+            )),
+        ],
+    },
     of("0.5.0", "It expects a refusal that has broken programs of 0.4.0. The SDK warns, unless it is `strict`.", &[
         ("sdks/python/tests/test_versions.py", Skip(&["test_a_record_is_not_replaced_by_its_defaults"])),
     ]),
