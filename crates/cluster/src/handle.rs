@@ -170,7 +170,7 @@ impl<S: StateMachine> Handle<S> {
         self.state.health.unsaved_disk.store(bytes, Ordering::Relaxed);
     }
 
-    /// Sets how many bytes of disk space the accepted work will probably need beyond its reserve. They count as used for
+    /// Sets how many bytes of disk space accepted work will probably need beyond its reserve. They count as used for
     /// `space-low`, but not for the [`Overdraft`].
     pub fn expect_disk_use(&self, bytes: u64) {
         self.state.health.expected_disk.store(bytes, Ordering::Relaxed);
