@@ -71,6 +71,19 @@ impl SqliteCheckpoint {
         if has_idle_pages { self.return_pages(version) } else { Ok(Reclaimed::All) }
     }
 
+    /// After the revocation of a pin, empties SQLite's log as soon as no reader holds it, and allows pins again.
+    pub(super) fn resume_pins(&mut self) -> Result<(), StorageError> {
+        if self.in_transaction || !self.pins.is_paused() {
+            return Ok(());
+        }
+        self.adopt_log()?;
+        if self.keep_log()?.is_copied {
+            self.truncate_log()?;
+            self.pins.resume();
+        }
+        Ok(())
+    }
+
     /// Returns some idle pages. `version` is SQLite's data version from before its log was copied.
     fn return_pages(&mut self, version: u64) -> Result<Reclaimed, StorageError> {
         let (page_bytes, page_count) = (self.number("page_size")?, self.number("page_count")?);

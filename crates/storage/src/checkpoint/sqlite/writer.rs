@@ -21,7 +21,7 @@ use crate::checkpoint::sqlite::indexes::make_indexes;
 use crate::checkpoint::sqlite::lookup::FileRows;
 use crate::checkpoint::sqlite::names::{existing, name};
 use crate::checkpoint::sqlite::open::{NEVER_POISONED, error, open_private, open_read_only};
-use crate::checkpoint::sqlite::pin::Pins;
+use crate::checkpoint::sqlite::pin::{DiskUse, Pins};
 use crate::checkpoint::sqlite::reader::SqliteReader;
 use crate::checkpoint::sqlite::row_counts::RowCounts;
 use crate::checkpoint::sqlite::runs::{Filters, LastRuns};
@@ -243,14 +243,16 @@ impl Checkpoint for SqliteCheckpoint {
         self.usage.on_commit(log.pages);
         self.note_reader(&log)?;
         if !log.is_copied
-            && let Ok(space) = space(&self.path)
+            && self.pins.any()
+            && let Some(disk) = DiskUse::of(&self.path)
         {
-            self.pins.revoke_below(space.free);
+            self.pins.revoke_without_room(disk);
         }
-        Ok(())
+        self.resume_pins()
     }
 
     fn reclaim(&mut self, now: Mono, period: Millis) -> Result<Reclaimed, StorageError> {
+        self.resume_pins()?;
         match self.report_reader(now)? {
             Some(log_bytes) => Ok(Reclaimed::Held { file: self.path.display().to_string(), log_bytes }),
             None if self.sweep()? => Ok(Reclaimed::Part),
