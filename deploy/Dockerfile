@@ -1,6 +1,6 @@
 # Builds the image from the sources:
 #   docker build -t codeq:latest -f deploy/Dockerfile .
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev ca-certificates && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .

@@ -12,8 +12,8 @@ use harness::{Process, Server};
 
 use crate::docker::printed;
 use crate::programs::{Folder, PYTHON, install, target};
-use crate::repository::{as_its_user, root};
-use crate::tools::{CROSS_RUST, Tool, ZIGBUILD};
+use crate::repository::{as_its_user, cargo, root};
+use crate::tools::ZIGBUILD;
 
 const MACOS: &str = "aarch64-apple-darwin";
 const ARM64: &str = "aarch64-unknown-linux-gnu";
@@ -34,8 +34,9 @@ pub(crate) struct CrossArgs {
 /// # Errors
 /// Fails if a tool cannot be installed, the program does not compile, or the task does not complete.
 pub(crate) fn run(args: &CrossArgs) -> Result<()> {
+    printed(Command::new("rustup").args(["target", "add", MACOS, ARM64]).current_dir(root()))?;
     for system in [MACOS, ARM64] {
-        compile(&CROSS_RUST, "clippy", system, &["--package", "system", "--", "--deny", "warnings"])?;
+        compile(cargo(), "clippy", system, &["--package", "system", "--", "--deny", "warnings"])?;
     }
     if args.quick {
         return Ok(());
@@ -43,26 +44,31 @@ pub(crate) fn run(args: &CrossArgs) -> Result<()> {
     install(&[PYTHON, EMULATOR[0], EMULATOR[1]])?;
     // The C code of the allocator includes a header of Apple's SDK. This setting skips its build script.
     let without_allocator = format!("target.{MACOS}.mimalloc.rustc-link-lib=[]");
-    compile(&ZIGBUILD, "check", MACOS, &["--package", "codeq", "--config", &without_allocator])?;
-    compile(&ZIGBUILD, "zigbuild", ARM64, &["--package", "codeq"])?;
+    compile(zigbuild()?, "check", MACOS, &["--package", "codeq", "--config", &without_allocator])?;
+    compile(zigbuild()?, "zigbuild", ARM64, &["--package", "codeq"])?;
     first_task(&built().join(ARM64).join("debug/codeq"))
 }
 
-/// The build folder. Another compiler builds here, so nothing can be shared with the other builds.
+/// The build folder. Another C compiler builds here, so nothing can be shared with the other builds.
 fn built() -> PathBuf {
     target().join("cross")
 }
 
-/// Runs a subcommand of cargo or of cargo-zigbuild for another system.
-fn compile(tool: &Tool, subcommand: &str, system: &str, arguments: &[&str]) -> Result<()> {
-    let programs = [CROSS_RUST.path()?, tool.path()?];
-    let folders = programs.iter().filter_map(|program| program.parent()).map(Path::to_owned);
+/// Returns cargo-zigbuild, with Zig on its path.
+fn zigbuild() -> Result<Command> {
+    let program = ZIGBUILD.path()?;
     let inherited = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::env::join_paths(folders.chain(std::env::split_paths(&inherited)))?;
+    let folders = program.parent().map(Path::to_owned).into_iter().chain(std::env::split_paths(&inherited));
+    let mut command = as_its_user(Command::new(&program));
+    command.env("PATH", std::env::join_paths(folders)?);
+    Ok(command)
+}
+
+/// Runs a subcommand of cargo or of cargo-zigbuild for another system.
+fn compile(mut command: Command, subcommand: &str, system: &str, arguments: &[&str]) -> Result<()> {
     println!("{subcommand} for {system}");
-    let mut command = as_its_user(Command::new(&programs[1]));
     command.args([subcommand, "--quiet", "--locked", "--target", system]).args(arguments).current_dir(root());
-    command.env("PATH", path).env("CARGO_TARGET_DIR", built()).env("CARGO_INCREMENTAL", "0");
+    command.env("CARGO_TARGET_DIR", built()).env("CARGO_INCREMENTAL", "0");
     // The linker of this machine links build scripts.
     let host = format!("CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", std::env::consts::ARCH.to_uppercase());
     ensure!(command.env(host, "cc").status()?.success(), "`{subcommand}` for {system} failed");

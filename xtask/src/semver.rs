@@ -49,8 +49,8 @@ pub(crate) fn run() -> Result<()> {
     };
     let current = folder.within("current");
     describe(cargo().args(["test", "--locked", "--workspace"]).current_dir(root()), &current)?;
-    // Like the released program, the descriptions of a release are made once.
-    let baseline = LATEST.program(None).with_file_name(format!("surface-{}", SEMVER_CHECKS.version));
+    // Like the released program, the descriptions of a release are made once. Their format is that of one rustdoc.
+    let baseline = LATEST.program(None).with_file_name(concat!("surface-", env!("CARGO_PKG_RUST_VERSION")));
     if !baseline.exists() {
         let made = folder.within("baseline");
         // With the program, the dependencies have the features with which they are compiled already.

@@ -86,16 +86,6 @@ pub(crate) const OASDIFF: Tool = Tool {
     otherwise: "GOBIN=$PREFIX/bin go install github.com/oasdiff/oasdiff@v$VERSION",
 };
 
-/// A compiler with the standard libraries of other systems. conda-forge lacks them for the version of the checks.
-pub(crate) const CROSS_RUST: Tool = Tool {
-    program: "cargo",
-    version: "1.94.0",
-    packages: &["rust", "rust-std-aarch64-apple-darwin", "rust-std-aarch64-unknown-linux-gnu"],
-    otherwise: "rustup toolchain install $VERSION --profile minimal --component clippy \
-                    --target aarch64-apple-darwin,aarch64-unknown-linux-gnu
-                ln -s \"$(rustup run $VERSION rustc --print sysroot)\" \"$PREFIX\"",
-};
-
 pub(crate) const ZIGBUILD: Tool = Tool {
     program: "cargo-zigbuild",
     version: "0.24.1",

@@ -186,9 +186,9 @@ pub(crate) fn request_id(headers: &HeaderMap, random: impl FnOnce() -> [u64; 2])
     headers::first(headers, "x-request-id").filter(usable).cloned().unwrap_or_else(|| {
         let mut text = [0; 32];
         let bytes = random().into_iter().flat_map(u64::to_be_bytes);
-        for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {
+        for (pair, byte) in text.as_chunks_mut().0.iter_mut().zip(bytes) {
             let digit = |half: u8| b"0123456789abcdef"[usize::from(half)];
-            pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 0xf)]);
+            *pair = [digit(byte >> 4), digit(byte & 0xf)];
         }
         HeaderValue::from_bytes(&text).expect("hexadecimal digits")
     })

@@ -371,7 +371,7 @@ fn a_flipped_bit_below_a_later_mark_is_damage() {
         copy_files(&disk, &copy);
         let offset = rng.below(512 + 512 + 10 * 1024);
         copy.flip_bit(FIRST, offset, rng.below(8) as u8);
-        let opened = Wal::open(copy.clone(), no_extent(), LARGE).map(|(_, recovered)| recovered);
+        let opened = Wal::open(copy, no_extent(), LARGE).map(|(_, recovered)| recovered);
         match opened {
             Err(StorageError::Damaged { file, .. }) => assert_eq!(file, format!("sim/{FIRST}")),
             // Recovery does not read bytes without a checksum: the rest of the header's sector, and the padding of the

@@ -133,6 +133,7 @@ pub(crate) fn authorities(pem: &[u8]) -> Result<(Arc<RootCertStore>, Vec<Fingerp
     Ok((Arc::new(store), fingerprints))
 }
 
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but tokens and webhooks use the same library")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -15,8 +15,8 @@ use replica::{Election, Member, Members, Operations, RestoreId, RestoreStep, Tok
 /// Reads a file with one input per line, in hexadecimal digits.
 pub(crate) fn unhexed(text: &str) -> Vec<Vec<u8>> {
     let digit = |digit: u8| char::from(digit).to_digit(16).expect("a hexadecimal digit") as u8;
-    let byte = |pair: &[u8]| digit(pair[0]) << 4 | digit(pair[1]);
-    text.lines().map(|line| line.trim().as_bytes().chunks_exact(2).map(byte).collect()).collect()
+    let byte = |&[high, low]: &[u8; 2]| digit(high) << 4 | digit(low);
+    text.lines().map(|line| line.trim().as_bytes().as_chunks().0.iter().map(byte).collect()).collect()
 }
 
 pub(crate) fn operation_samples() -> Vec<Vec<u8>> {

@@ -108,7 +108,7 @@ impl World {
             let since = reader.number()?;
             let task = TaskId::new(incarnation, shard, TaskKey(key as u64));
             let bound = KeyBinding { scope: scope.try_into().map_err(|_| Malformed)?, task };
-            keys.extend(Some(bound).filter(|_| now < since + self.options.key_window_ms));
+            keys.extend((now < since + self.options.key_window_ms).then_some(bound));
             Ok(())
         };
         self.nodes[n].directory.checkpoint(shard).rows().for_each(table as u8, add).ok()?;

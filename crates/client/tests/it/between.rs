@@ -70,7 +70,7 @@ async fn hand_on(client: TcpStream, server: TcpStream, cuts: Arc<AtomicUsize>, h
                 held.arrived.notify_one();
                 held.passed.notified().await;
             }
-            let is_cut = cuts.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
+            let is_cut = cuts.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
             if is_cut || to_client.write_all(&bytes[..length]).await.is_err() {
                 return;
             }

@@ -197,8 +197,7 @@ impl Hlc {
     /// Returns a reading that is later than all previous ones.
     pub(crate) fn tick(&self, wall_ms: u64) -> u64 {
         let next = |last: u64| (last + 1).max(wall_ms << 16);
-        let last = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next(last)));
-        next(last.expect("the update is always made"))
+        next(self.0.update(Ordering::Relaxed, Ordering::Relaxed, next))
     }
 
     /// The last reading.

@@ -136,8 +136,8 @@ impl StateMachine for Register {
 
     fn collect(&mut self, rows_max: usize, changes: &mut Changes) -> bool {
         let (next, end) = self.frozen.as_mut().expect("a save is in progress");
-        for place in *next..(*next + rows_max).min(*end) {
-            changes.put(LINES, 0, place as i64, |row| row.text(&self.lines[place]));
+        for (place, line) in self.lines[..*end].iter().enumerate().skip(*next).take(rows_max) {
+            changes.put(LINES, 0, place as i64, |row| row.text(line));
             *next += 1;
         }
         changes.put(CLOCKS, 0, 0, |row| {

@@ -115,7 +115,7 @@ impl<'a> TaskRecords<'a> {
     pub(super) fn slice_of(&self, resend: &Resend<'_>) -> Option<u32> {
         let (store, Resend { tenant, command, task, ended, slice, .. }) = (&*self.store, *resend);
         match (store.ended().redrivable.get(&task.0), slice) {
-            (Some(place), _) => Some(place.slice).filter(|_| *place.queue.tenant == *tenant),
+            (Some(place), _) => (*place.queue.tenant == *tenant).then_some(place.slice),
             (None, Some(number)) => store.ended().slices.iter().any(|slice| slice.number == number).then_some(number),
             (None, None) => store.queue_id(tenant, command).and_then(|queue| store.slice_of_completed(queue, ended)),
         }

@@ -506,10 +506,10 @@ fn edit<'a>(r: &mut Reader<'a>) -> Result<Edit<'a>, Malformed> {
     let priority = r.option()?.map(u8::try_from).transpose().map_err(|_| Malformed)?;
     let schedule = if flag(r)? { Some(ready_at(r)?) } else { None };
     let has_payload = flag(r)?;
-    let payload = Some(r.bytes()?).filter(|_| has_payload);
+    let payload = has_payload.then_some(r.bytes()?);
     let max_attempts = r.option()?.map(u32::try_from).transpose().map_err(|_| Malformed)?;
     let has_webhook = flag(r)?;
-    let webhook = Some(r.text()?).filter(|_| has_webhook);
+    let webhook = has_webhook.then_some(r.text()?);
     Ok(Edit { tenant, task, priority, schedule, payload, max_attempts, webhook })
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn delete(
                 return Err(Rejection::RecordChanged);
             }
             store.forget_ended(task.0, &place);
-            let from = Some(State::Dead).filter(|_| place.table == DEAD);
+            let from = (place.table == DEAD).then_some(State::Dead);
             store.emit_deleted(&place.queue, task.0, from);
             store.note_change(task.0);
         }

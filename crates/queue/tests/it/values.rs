@@ -126,7 +126,7 @@ fn compare(mut rng: SplitMix) {
         model.values.retain(|_, kept| kept.expires > now);
         model.sets.retain(|_, (expires, _)| *expires > now);
         let [tenant, key, name, value, other] = [2, 3, 4, 4, 3].map(|count| NAMES[rng.below(count) as usize]);
-        let name = Some(name).filter(|_| !rng.one_in(3));
+        let name = (!rng.one_in(3)).then_some(name);
         if rng.one_in(4) {
             let version_max = model.version.saturating_sub(rng.below(9));
             member.run(&[Op::DeleteValues(DeleteValues { tenant, key, members: Vec::from_iter(name), version_max })]);

@@ -68,7 +68,7 @@ impl<'a> TaskCheck<'a> {
             };
             check_if_failed(item.if_failed.as_deref())?;
             if !self.names.contains(name).map_err(|why| format!("{why:#}"))? && self.outside.len() < OUTSIDE_NAMES_MAX {
-                self.outside.entry(shortened(name, NAME_BYTES_MAX + 1).to_string()).or_insert(line);
+                self.outside.entry(shortened(name, NAME_BYTES_MAX + 1)).or_insert(line);
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use csv::ReaderBuilder;
 use crate::tasks::records::args::{FileFormat, RecordArgs};
 use crate::tasks::records::header::{Row, TITLE_ROWS_MAX, header_line, refuse_rule};
 
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 
 /// Number of rows with content that the detection reads.
 const SAMPLE_ROWS: usize = 50;

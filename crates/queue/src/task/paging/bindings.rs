@@ -135,7 +135,7 @@ impl TaskStore {
         let logs = self.bindings.logs();
         let mut walks = Vec::from_iter(needs.heads.into_iter().filter_map(|(window, length)| {
             let missing = length - logs.head(window, None).take(length).count();
-            Some((window, *logs.frontiers().get(&window)?, missing)).filter(|_| missing > 0)
+            (missing > 0).then_some((window, *logs.frontiers().get(&window)?, missing))
         }));
         if walks.is_empty() && self.can_complete_keys() {
             walks.extend(logs.frontiers().first_key_value().map(|(window, after)| (*window, *after, ROWS_MAX)));
