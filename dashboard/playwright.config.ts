@@ -1,6 +1,6 @@
 import { defineConfig } from "@playwright/test";
 
-import { LONGEST_MS } from "./test/support/cluster";
+import { LONGEST_MS } from "./test/support/cluster.ts";
 
 /** The browser of the system. Playwright's own is not needed. */
 const executablePath = process.env.CHROMIUM ?? "/usr/bin/chromium";

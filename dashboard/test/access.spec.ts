@@ -1,4 +1,4 @@
-import { PAGES, axe, create, expect, open, test, work } from "./support/dashboard";
+import { PAGES, axe, create, expect, open, test, work } from "./support/dashboard.ts";
 
 /** Goal: axe finds nothing on any page, in light and dark, with data. */
 for (const colorScheme of ["light", "dark"] as const) {

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 
-import { axe, commandIn, create, expect, open, run, test } from "./support/dashboard";
-import { claim } from "./support/worker";
+import { axe, commandIn, create, expect, open, run, test } from "./support/dashboard.ts";
+import { claim } from "./support/worker.ts";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 

@@ -2,9 +2,9 @@
 import type { Locator, Page } from "@playwright/test";
 
 import type { Batch, BatchTaskPage, Task } from "../src/types";
-import { type Cluster, TOKENS } from "./support/cluster";
-import { axe, commandIn, create, expect, open, run, test, work } from "./support/dashboard";
-import { call } from "./support/traffic";
+import { type Cluster, TOKENS } from "./support/cluster.ts";
+import { axe, commandIn, create, expect, open, run, test, work } from "./support/dashboard.ts";
+import { call } from "./support/traffic.ts";
 
 const WORKER = TOKENS.worker("sync-1");
 

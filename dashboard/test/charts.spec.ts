@@ -2,9 +2,9 @@ import type { Locator, Page } from "@playwright/test";
 
 import { courseOf, ratesOf } from "../src/activity";
 import type { Chart, ChartPoint } from "../src/types";
-import { Cluster, TOKENS } from "./support/cluster";
-import { axe, create, expect, open, signIn, test, work } from "./support/dashboard";
-import { call } from "./support/traffic";
+import { Cluster, TOKENS } from "./support/cluster.ts";
+import { axe, create, expect, open, signIn, test, work } from "./support/dashboard.ts";
+import { call } from "./support/traffic.ts";
 
 const HOUR_MS = 3_600_000;
 const INTERVAL_MS = 4 * HOUR_MS;

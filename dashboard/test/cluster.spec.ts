@@ -3,8 +3,8 @@ import { readFileSync } from "node:fs";
 
 import type { Locator, Page } from "@playwright/test";
 
-import { BINARY, Cluster, TOKENS } from "./support/cluster";
-import { create, expect, open, signIn, test } from "./support/dashboard";
+import { BINARY, Cluster, TOKENS } from "./support/cluster.ts";
+import { create, expect, open, signIn, test } from "./support/dashboard.ts";
 
 /** Goal: a button moves the leadership, and the page shows the new leader. */
 test("transfer leadership by button @quick", async ({ dashboard, cluster }) => {

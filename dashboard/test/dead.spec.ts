@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 
 import type { Task } from "../src/types";
-import { type Cluster, TOKENS } from "./support/cluster";
-import { create, expect, open, test, work } from "./support/dashboard";
-import { call } from "./support/traffic";
+import { type Cluster, TOKENS } from "./support/cluster.ts";
+import { create, expect, open, test, work } from "./support/dashboard.ts";
+import { call } from "./support/traffic.ts";
 
 /** Creates dead letters and returns their ids. */
 async function deadLetters(cluster: Cluster, command: string, count: number): Promise<string[]> {

@@ -1,6 +1,6 @@
 /** `npm run demo`: a cluster with producers and workers, to look at. Ctrl-C ends it. `PORT` is the first of its ports. */
-import { Cluster, TOKENS } from "./support/cluster";
-import { fill, run } from "./support/traffic";
+import { Cluster, TOKENS } from "./support/cluster.ts";
+import { fill, run } from "./support/traffic.ts";
 
 const port = process.env.PORT;
 const cluster = await Cluster.start({

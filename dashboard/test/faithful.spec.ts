@@ -2,9 +2,9 @@
 import type { Page } from "@playwright/test";
 
 import type { Task, TaskPage, Topic } from "../src/types";
-import { type Cluster, TOKENS } from "./support/cluster";
-import { commandIn, create, expect, open, test, work } from "./support/dashboard";
-import { call } from "./support/traffic";
+import { type Cluster, TOKENS } from "./support/cluster.ts";
+import { commandIn, create, expect, open, test, work } from "./support/dashboard.ts";
+import { call } from "./support/traffic.ts";
 
 const get = <T>(cluster: Cluster, path: string): Promise<T | undefined> =>
   call<T>(cluster.url, TOKENS.admin, `v1/codeq/${path}`);

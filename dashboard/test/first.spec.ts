@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 
-import { BINARY, Cluster } from "./support/cluster";
-import { PAGES, axe, expect, open, test } from "./support/dashboard";
+import { BINARY, Cluster } from "./support/cluster.ts";
+import { PAGES, axe, expect, open, test } from "./support/dashboard.ts";
 
 const run = promisify(execFile);
 

@@ -3,10 +3,10 @@ import { hostname } from "node:os";
 
 import { plural } from "../src/format";
 import type { QueuePage, TaskPage } from "../src/types";
-import { LONGEST_MS, TOKENS } from "./support/cluster";
-import { expect as expectSoon, open, run, signIn, test, watch } from "./support/dashboard";
-import { DUE, Shop, WITHOUT_ADDRESS, WITHOUT_CARD, inQueueOf } from "./support/shop";
-import { call } from "./support/traffic";
+import { LONGEST_MS, TOKENS } from "./support/cluster.ts";
+import { expect as expectSoon, open, run, signIn, test, watch } from "./support/dashboard.ts";
+import { DUE, Shop, WITHOUT_ADDRESS, WITHOUT_CARD, inQueueOf } from "./support/shop.ts";
+import { call } from "./support/traffic.ts";
 
 const TASKS = Math.max(DUE, Number(process.env.TASKS ?? 2000));
 /** The time limits grow by 1 ms for each task. */

@@ -1,10 +1,10 @@
 /** What people with other tokens than an administrator's see. */
 import type { Page } from "@playwright/test";
 
-import { TOKENS } from "./support/cluster";
-import { PAGES, axe, commandIn, create, expect, open, run, signIn, test } from "./support/dashboard";
-import { call } from "./support/traffic";
-import { claim } from "./support/worker";
+import { TOKENS } from "./support/cluster.ts";
+import { PAGES, axe, commandIn, create, expect, open, run, signIn, test } from "./support/dashboard.ts";
+import { call } from "./support/traffic.ts";
+import { claim } from "./support/worker.ts";
 
 /** Collects the requests that the server refuses. A page must know what its token allows. */
 function refusals(page: Page): string[] {

@@ -1,4 +1,4 @@
-import { commandIn, create, expect, open, run, test } from "./support/dashboard";
+import { commandIn, create, expect, open, run, test } from "./support/dashboard.ts";
 
 /** Goal: an operator pauses a queue with a reason that everyone sees, and resumes it. */
 test("pause and resume a queue", async ({ dashboard, cluster }) => {

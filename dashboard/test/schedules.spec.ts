@@ -1,6 +1,6 @@
-import { TOKENS } from "./support/cluster";
-import { create, expect, open, test, work } from "./support/dashboard";
-import { call } from "./support/traffic";
+import { TOKENS } from "./support/cluster.ts";
+import { create, expect, open, test, work } from "./support/dashboard.ts";
+import { call } from "./support/traffic.ts";
 
 /** Goal: a user creates a schedule in the browser, sees its next runs in both time zones, runs it, changes it and deletes it. */
 test("a schedule from its creation to its end @quick", async ({ dashboard, cluster }) => {

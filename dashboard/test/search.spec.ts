@@ -2,9 +2,9 @@ import { readFileSync } from "node:fs";
 
 import { shortId } from "../src/format";
 import type { TaskPage } from "../src/types";
-import { TOKENS } from "./support/cluster";
-import { commandIn, create, expect, open, run, test, work } from "./support/dashboard";
-import { call } from "./support/traffic";
+import { TOKENS } from "./support/cluster.ts";
+import { commandIn, create, expect, open, run, test, work } from "./support/dashboard.ts";
+import { call } from "./support/traffic.ts";
 
 /** Goal: a task is found by the text and by a field of its payload, and by the short id that lists show. */
 test("search by payload and by short id @quick", async ({ dashboard, cluster }) => {

@@ -2,10 +2,10 @@ import { readFileSync, readdirSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 
-import { Cluster, TOKENS } from "./support/cluster";
-import { create, expect, open, signIn, test, watch } from "./support/dashboard";
-import { proxy } from "./support/proxy";
-import { expectTimely } from "./support/time";
+import { Cluster, TOKENS } from "./support/cluster.ts";
+import { create, expect, open, signIn, test, watch } from "./support/dashboard.ts";
+import { proxy } from "./support/proxy.ts";
+import { expectTimely } from "./support/time.ts";
 
 const PREFIX = "/tools/queue";
 

@@ -1,4 +1,4 @@
-import { create, expect, open, test } from "./support/dashboard";
+import { create, expect, open, test } from "./support/dashboard.ts";
 
 /** Goal: the theme and the form of times stay chosen on other pages. */
 test("choose the theme and the form of times", async ({ dashboard, cluster }) => {

@@ -6,9 +6,9 @@ import { mkdirSync } from "node:fs";
 
 import { type Page, chromium } from "@playwright/test";
 
-import { TOKENS } from "./support/cluster";
-import { PAGES, open, signIn } from "./support/dashboard";
-import { serveFiles } from "./support/files";
+import { TOKENS } from "./support/cluster.ts";
+import { PAGES, open, signIn } from "./support/dashboard.ts";
+import { serveFiles } from "./support/files.ts";
 
 const url = `http://127.0.0.1:${process.env.PORT ?? "8080"}`;
 const folder = process.env.SHOTS ?? "../target/dashboard-shots";

@@ -4,10 +4,10 @@ import { join } from "node:path";
 
 import type { BrowserContext, Locator, Page } from "@playwright/test";
 
-import { Cluster, LONGEST_MS } from "./support/cluster";
-import { axe, test as base, expect, watch } from "./support/dashboard";
-import { API, CLIENTS, CLIENT_SECRET, IdentityProvider } from "./support/identity";
-import { proxy } from "./support/proxy";
+import { Cluster, LONGEST_MS } from "./support/cluster.ts";
+import { axe, test as base, expect, watch } from "./support/dashboard.ts";
+import { API, CLIENTS, CLIENT_SECRET, IdentityProvider } from "./support/identity.ts";
+import { proxy } from "./support/proxy.ts";
 
 const ADMIN = { groups: ["everybody", "developers"] };
 const VIEWER = { groups: ["everybody", "support"] };

@@ -1,4 +1,4 @@
-import { commandIn, create, expect, open, run, test, work } from "./support/dashboard";
+import { commandIn, create, expect, open, run, test, work } from "./support/dashboard.ts";
 
 /** Goal: a user creates a task in the browser and sees a worker complete it, without loading the page again. */
 test("create a task and watch it complete @quick", async ({ dashboard, cluster }) => {

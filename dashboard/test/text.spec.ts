@@ -1,7 +1,7 @@
 import { shownFailure } from "../src/failure";
 import { plain, previewText, withLetters } from "../src/text";
-import { TOKENS } from "./support/cluster";
-import { expect, open, run, test } from "./support/dashboard";
+import { TOKENS } from "./support/cluster.ts";
+import { expect, open, run, test } from "./support/dashboard.ts";
 
 /** As Python's `json.dumps` writes it. */
 const PAYLOAD = String.raw`{"title": "\u0421\u0447\u0451\u0442 \ud83e\udd80", "file": "a\u202etxt.exe", "n": 12345678901234567890123, "note": "\u041e\u043f\u043b\u0430\u0442\u0430"}`;

@@ -9,7 +9,7 @@ import { periodsOf, withoutType } from "../src/life";
 import { NO_EVENT, layoutOf, storyOf, withoutEarlierSnapshots } from "../src/story";
 import type { ClusterEvent } from "../src/types";
 import { whenText } from "../src/when";
-import { TYPES_FILE, generateTypes } from "./support/types";
+import { TYPES_FILE, generateTypes } from "./support/types.ts";
 
 /** Goal: durations are short, have a unit, and never claim more than was measured. */
 test("durations @quick", () => {

@@ -1,8 +1,8 @@
 /** Who fills a server, and with what. */
 import type { Batch, Queue } from "../src/types";
-import { Cluster, TOKENS } from "./support/cluster";
-import { axe, create, expect, open, signIn, test } from "./support/dashboard";
-import { call } from "./support/traffic";
+import { Cluster, TOKENS } from "./support/cluster.ts";
+import { axe, create, expect, open, signIn, test } from "./support/dashboard.ts";
+import { call } from "./support/traffic.ts";
 
 /** Goal: an operator sees the node and the largest tenant first, and reaches its queue. A tenant sees only itself. */
 test("see who takes the room", async ({ page, context, cluster }) => {

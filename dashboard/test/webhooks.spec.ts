@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 
-import { create, expect, open, test, work } from "./support/dashboard";
+import { create, expect, open, test, work } from "./support/dashboard.ts";
 
 /** Goal: a result that its webhook has refused is listed with the reason, and two buttons send it again. */
 test("send a result to its webhook again", async ({ dashboard, cluster }) => {

@@ -20,7 +20,7 @@ pub(crate) struct DashboardArgs {
 
 /// Programs of the tests, with their Debian packages.
 pub(crate) const NEEDS: &[(&str, &str)] = &[
-    ("node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'", "nodejs"),
+    ("node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'", "nodejs"),
     ("npm --version", "npm"),
     ("chromium --version", "chromium"),
     ("python3 --version", "python3"),

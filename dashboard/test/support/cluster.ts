@@ -66,11 +66,15 @@ async function freePorts(count: number): Promise<number[]> {
 }
 
 export class Cluster {
-  private constructor(
-    readonly nodes: Node[],
-    private readonly folder: string,
-    private readonly start: (name: string, more: readonly string[]) => ChildProcess,
-  ) {}
+  readonly nodes: Node[];
+  private readonly folder: string;
+  private readonly start: (name: string, more: readonly string[]) => ChildProcess;
+
+  private constructor(nodes: Node[], folder: string, start: Cluster["start"]) {
+    this.nodes = nodes;
+    this.folder = folder;
+    this.start = start;
+  }
 
   static async start(options: Options = {}): Promise<Cluster> {
     const folder = mkdtempSync(join(process.env.DASHBOARD_DATA ?? tmpdir(), "codeq-dashboard-"));

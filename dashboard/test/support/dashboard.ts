@@ -5,9 +5,9 @@ import { promisify } from "node:util";
 
 import { type BrowserContext, type Locator, type Page, test as base, expect } from "@playwright/test";
 
-import { BINARY, Cluster, LONGEST_MS, TOKENS } from "./cluster";
-import { serveFiles } from "./files";
-import { call, fill } from "./traffic";
+import { BINARY, Cluster, LONGEST_MS, TOKENS } from "./cluster.ts";
+import { serveFiles } from "./files.ts";
+import { call, fill } from "./traffic.ts";
 
 interface Own {
   /** A page that is signed in as an administrator of the tenant and the cluster. */

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 
-import { BINARY, Cluster, TOKENS, ended } from "./cluster";
+import { BINARY, Cluster, TOKENS, ended } from "./cluster.ts";
 
 const REGIONS = ["at", "br", "ca", "de", "es", "fr", "it", "jp", "uk", "us"];
 const SHIPPING = REGIONS.map((region) => `ship.${region}`);
@@ -56,10 +56,13 @@ export const inQueueOf = (order: number, orders: readonly number[]): number[] =>
   orders.filter((other) => (other - order) % QUEUES.length === 0);
 
 export class Shop {
+  readonly cluster: Cluster;
   private readonly workers: ChildProcess[] = [];
   private readonly folder = mkdtempSync(join(tmpdir(), "codeq-shop-"));
 
-  private constructor(readonly cluster: Cluster) {}
+  private constructor(cluster: Cluster) {
+    this.cluster = cluster;
+  }
 
   static async start(): Promise<Shop> {
     return new Shop(await Cluster.start({ nodes: 1, flags: ["--limits-batch-create", String(BATCH_MAX)] }));

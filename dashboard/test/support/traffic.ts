@@ -1,7 +1,7 @@
 /** Producers and workers of a shop, with the same tasks for the same seed: they complete, fail, retry and die. */
 import { setTimeout as pause } from "node:timers/promises";
 
-import { TOKENS } from "./cluster";
+import { TOKENS } from "./cluster.ts";
 
 /** Random numbers from a seed (mulberry32). */
 export function random(seed: number): () => number {

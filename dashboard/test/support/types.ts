@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import openapiTS, { type OpenAPI3, astToString } from "openapi-typescript";
 import { format, resolveConfig } from "prettier";
 
-import { Cluster } from "./cluster";
+import { Cluster } from "./cluster.ts";
 
 export const TYPES_FILE = fileURLToPath(new URL("../../src/types.ts", import.meta.url));
 

@@ -1,6 +1,6 @@
 /** A worker process that a test moves step by step. */
-import { type Cluster, TOKENS } from "./cluster";
-import { call } from "./traffic";
+import { type Cluster, TOKENS } from "./cluster.ts";
+import { call } from "./traffic.ts";
 
 /** Sends a request about the claimed task, with its lease token. */
 export type Report = (action: "logs" | "heartbeat" | "nack" | "result", body: object) => Promise<void>;
