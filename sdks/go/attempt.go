@@ -130,7 +130,7 @@ func verdictOf(current *running, value any, err, ended error) verdict {
 	}
 	var failure *failure
 	isExplicit := errors.As(err, &failure)
-	if later := new(release); errors.As(err, &later) {
+	if later, ok := errors.AsType[*release](err); ok {
 		if invalid := checkDelay(later.delay, err); invalid != nil {
 			return failedVerdict(task, invalid, true)
 		}
@@ -233,7 +233,7 @@ func (w *Worker) record(ctx context.Context, attempt Attempt) {
 	if task := attempt.Task; attempt.Err != nil {
 		facts := []any{"task", task.ID, "queue", task.Queue, "attempt", task.Attempt, "of", task.MaxAttempts,
 			"outcome", attempt.Outcome, "error", attempt.Err}
-		if crash := new(PanicError); errors.As(attempt.Err, &crash) {
+		if crash, ok := errors.AsType[*PanicError](attempt.Err); ok {
 			facts = append(facts, "stack", crash.Stack)
 		}
 		switch attempt.Outcome {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/url"
+	"slices"
 	"time"
 )
 
@@ -100,13 +101,7 @@ func (c *Client) CreateBatch(ctx context.Context, batch NewBatch) (*Batch, error
 
 // AddToBatch adds tasks to an open batch, as [Client.AddToBatchFrom] does without a key.
 func (c *Client) AddToBatch(ctx context.Context, id string, tasks []BatchTask) (*Batch, error) {
-	return c.AddToBatchFrom(ctx, id, "", func(yield func(BatchTask) bool) {
-		for _, task := range tasks {
-			if !yield(task) {
-				return
-			}
-		}
-	})
+	return c.AddToBatchFrom(ctx, id, "", slices.Values(tasks))
 }
 
 // AddToBatchFrom adds the tasks of an iterator to an open batch. It sends them in parts of up to 10,000 tasks or 4 MiB,

@@ -27,7 +27,7 @@ type cause struct {
 
 // causeOf describes the error of a handler. It calls methods of the error, which can panic.
 func causeOf(err error) cause {
-	if crash := new(PanicError); errors.As(err, &crash) {
+	if crash, ok := errors.AsType[*PanicError](err); ok {
 		return crash.cause()
 	}
 	var name, stack string

@@ -72,13 +72,11 @@ func (w *Worker) startClaims(ctx, base context.Context) (refused <-chan error, e
 	errs, done := make(chan error, claimCalls), make(chan struct{})
 	var calls sync.WaitGroup
 	for range min((w.slots+claimTasks-1)/claimTasks, claimCalls) {
-		calls.Add(1)
-		go func() {
-			defer calls.Done()
+		calls.Go(func() {
 			if err := w.claim(ctx, answers, base); err != nil {
 				errs <- err
 			}
-		}()
+		})
 	}
 	go func() {
 		calls.Wait()

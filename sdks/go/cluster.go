@@ -78,7 +78,7 @@ func (c *Client) choose(ctx context.Context, timeout time.Duration) (int, *Error
 	}, func(int) {})
 	if last := fallback.Load(); err != nil && last != nil {
 		place = *last
-	} else if failure := new(Error); errors.As(err, &failure) {
+	} else if failure, ok := errors.AsType[*Error](err); ok {
 		return first, failure
 	}
 	c.cluster.preferred.Store(int32(place))

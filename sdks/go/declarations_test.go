@@ -63,7 +63,7 @@ func TestWorkerDeclaresThroughAnUpgrade(t *testing.T) {
 			worker := start(t, client, codeq.Handle("mail", send),
 				codeq.Logger(slog.New(slog.NewTextHandler(&log, nil))),
 				codeq.Schedules("shop", hourly("mail", "a"), hourly("mail", "b")))
-			for _, expected := range strings.Fields(each.requests) {
+			for expected := range strings.FieldsSeq(each.requests) {
 				expect(t, "request", <-requests, expected)
 			}
 			worker.Shutdown(context.Background())

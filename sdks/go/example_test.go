@@ -81,8 +81,7 @@ func ExampleClient_CreateMany() {
 		{Queue: "mail", Payload: Mail{To: "ada@example.org"}},
 		{Queue: "no spaces", Payload: Mail{To: "bob@example.org"}},
 	})
-	var failed codeq.BatchError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[codeq.BatchError](err); ok {
 		fmt.Println(tasks[1] == nil, failed[1])
 	}
 	// Output: true codeq: invalid queue name "no spaces" (invalid_command)
@@ -92,8 +91,7 @@ func ExampleError() {
 	ctx, client := context.Background(), newClient()
 
 	_, err := client.Cancel(ctx, "unknown")
-	var failure *codeq.Error
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*codeq.Error](err); ok {
 		fmt.Println(failure.Code, failure.Definite)
 	}
 	if errors.Is(err, codeq.TaskNotFound) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"time"
 )
 
@@ -33,8 +34,8 @@ func UseOnCreate(middleware ...CreateMiddleware) ClientOption {
 
 // wrap applies middleware to inner, the first one outermost.
 func wrap[F any, M ~func(F) F](inner F, middleware []M) F {
-	for place := len(middleware) - 1; place >= 0; place-- {
-		inner = middleware[place](inner)
+	for _, wrap := range slices.Backward(middleware) {
+		inner = wrap(inner)
 	}
 	return inner
 }

@@ -123,7 +123,7 @@ func TestShapesMatchTheServer(t *testing.T) {
 	}
 	for _, shape := range shapes {
 		var members []string
-		for _, name := range strings.Fields(shape.schemas) {
+		for name := range strings.FieldsSeq(shape.schemas) {
 			members = append(members, schema{Ref: name}.members(document.Components.Schemas)...)
 		}
 		names := wireNames(shape.value)

@@ -113,7 +113,7 @@ func (c *Client) refusal(ctx context.Context, endpoint string, response *http.Re
 
 // unanswered describes a request without a usable answer.
 func unanswered(ctx context.Context, endpoint string, err error, maybeSent bool) *Error {
-	if inner := new(url.Error); errors.As(err, &inner) {
+	if inner, ok := errors.AsType[*url.Error](err); ok {
 		err = inner.Err
 	}
 	if ctx.Err() != nil {
@@ -123,7 +123,7 @@ func unanswered(ctx context.Context, endpoint string, err error, maybeSent bool)
 		return &Error{Code: OutcomeUnknown, Message: fmt.Sprintf("the request may have taken effect: %s: %v", endpoint, err), cause: err}
 	}
 	failure := &Error{Code: Unavailable, Message: fmt.Sprintf("no server answers: %s: %v", endpoint, err), Definite: true, cause: err}
-	failure.isLocal = errors.As(err, new(*tls.CertificateVerificationError))
+	_, failure.isLocal = errors.AsType[*tls.CertificateVerificationError](err)
 	return failure
 }
 

@@ -262,8 +262,8 @@ func read[T any](request *http.Request) (body T) {
 // change advances the batches and wakes the requests that wait for a task. The caller holds the mutex.
 func (s *Server) change() {
 	// A batch depends on the states of its children, which are newer.
-	for place := len(s.batches) - 1; place >= 0; place-- {
-		s.advance(s.batches[place])
+	for _, batch := range slices.Backward(s.batches) {
+		s.advance(batch)
 	}
 	close(s.changed)
 	s.changed = make(chan struct{})

@@ -163,8 +163,7 @@ func answer(command *command) members {
 
 func describeError(err error) members {
 	found := members{"code": "unexpected", "definite": false, "error": err.Error()}
-	var failure *codeq.Error
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*codeq.Error](err); ok {
 		found["code"], found["definite"] = failure.Code, failure.Definite
 	}
 	return found
@@ -366,14 +365,13 @@ func reading(decode func(target any) error) members {
 
 func collect(ctx context.Context, queues []string) (_ members, failure error) {
 	rows := []members{}
-	codeq.BatchResultsOf(ctx, queues...)(func(result codeq.BatchResult, err error) bool {
+	for result, err := range codeq.BatchResultsOf(ctx, queues...) {
 		if failure = err; err == nil {
 			row := reading(result.DecodeResult)
 			row["queue"], row["parent"], row["state"] = result.Queue, result.Parent, result.State
 			rows = append(rows, row)
 		}
-		return true
-	})
+	}
 	return members{"rows": rows}, failure
 }
 

@@ -14,7 +14,7 @@ pub(crate) const PROTO_FILES: [&str; 2] = ["producer.proto", "worker.proto"];
 
 const JAVA_RUNTIME: &str = "/usr/share/java/protobuf.jar";
 
-const GO_MODULE: &str = "module example\n\ngo 1.22\n\nrequire google.golang.org/protobuf v1.36.11\n";
+const GO_MODULE: &str = "module example\n\ngo 1.27\n\nrequire google.golang.org/protobuf v1.36.12\n";
 
 /// Checks the tools.
 ///

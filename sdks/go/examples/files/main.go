@@ -1,5 +1,3 @@
-//go:build go1.23
-
 // Command files counts the files below a folder with a batch that grows: each folder is a task.
 package main
 

@@ -27,7 +27,7 @@ func reportTo(shared *sentry.Hub) codeq.WorkerOption {
 			return
 		}
 		facts := sentry.Context{"id": attempt.Task.ID, "attempt": attempt.Task.Attempt, "outcome": attempt.Outcome}
-		if crash := new(codeq.PanicError); errors.As(attempt.Err, &crash) {
+		if crash, ok := errors.AsType[*codeq.PanicError](attempt.Err); ok {
 			facts["stack"] = crash.Stack
 		}
 		// Attempts end concurrently, so each has a hub of its own.
