@@ -14,23 +14,30 @@
   </licenses>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <opentelemetry.version>1.68.0</opentelemetry.version>
+    <opentelemetry.version>1.69.1</opentelemetry.version>
+    <slf4j.version>2.0.20</slf4j.version>
   </properties>
 
   <dependencies>
-    <!-- The jar contains these two under other package names. The second keeps the first from logging tokens. -->
+    <!-- The jar contains these three under other package names. The last keeps the first from logging tokens. -->
     <dependency>
       <groupId>org.apache.httpcomponents.client5</groupId>
       <artifactId>httpclient5</artifactId>
-      <version>5.6.5</version>
+      <version>5.7</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>${slf4j.version}</version>
       <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>
-      <version>1.7.36</version>
+      <version>${slf4j.version}</version>
       <optional>true</optional>
     </dependency>
     <!-- Only the package codeq.opentelemetry needs it. Programs do not inherit an optional dependency. -->
@@ -49,14 +56,14 @@
     <dependency>
       <groupId>io.sentry</groupId>
       <artifactId>sentry</artifactId>
-      <version>8.64.0</version>
+      <version>8.69.1</version>
       <scope>test</scope>
     </dependency>
     <!-- Without the annotations that Sentry's classes have, the compiler warns. -->
     <dependency>
       <groupId>org.jetbrains</groupId>
       <artifactId>annotations</artifactId>
-      <version>26.0.2</version>
+      <version>26.1.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -80,8 +87,25 @@
     </resources>
     <plugins>
       <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+          </execution>
+        </executions>
+        <configuration>
+          <rules>
+            <requireMavenVersion><version>3.10</version></requireMavenVersion>
+            <requireJavaVersion><version>${maven.compiler.release}</version></requireJavaVersion>
+          </rules>
+        </configuration>
+      </plugin>
+      <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.1</version>
+        <version>3.16.0</version>
         <configuration>
           <compilerArgs>
             <arg>-Xlint:all</arg>
@@ -92,15 +116,15 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.4</version>
+        <version>3.7.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.5.0</version>
+        <version>3.5.1</version>
         <configuration>
           <!-- Otherwise a second build would shade the result of the first. -->
           <forceCreation>true</forceCreation>
@@ -135,6 +159,7 @@
               <artifact>org.*:*</artifact>
               <excludes>
                 <exclude>META-INF/*</exclude>
+                <exclude>META-INF/versions/**</exclude>
                 <exclude>org/publicsuffix/**</exclude>
               </excludes>
             </filter>
@@ -148,12 +173,20 @@
               <pattern>org.slf4j</pattern>
               <shadedPattern>codeq.shaded.slf4j</shadedPattern>
             </relocation>
+            <!-- This property names the provider of the program's own SLF4J. -->
+            <relocation>
+              <pattern>slf4j.provider</pattern>
+              <shadedPattern>codeq.shaded.slf4j.provider</shadedPattern>
+            </relocation>
           </relocations>
+          <transformers>
+            <transformer implementation="org.apache.maven.plugins.shade.resource.ServicesResourceTransformer"/>
+          </transformers>
         </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>
-        <version>3.1.4</version>
+        <version>3.2.0</version>
       </plugin>
     </plugins>
   </build>
@@ -166,7 +199,7 @@
         <plugins>
           <plugin>
             <artifactId>maven-source-plugin</artifactId>
-            <version>3.4.0</version>
+            <version>3.5.0</version>
             <executions>
               <execution>
                 <goals>
@@ -191,7 +224,7 @@
           </plugin>
           <plugin>
             <artifactId>maven-deploy-plugin</artifactId>
-            <version>3.1.4</version>
+            <version>3.2.0</version>
           </plugin>
         </plugins>
       </build>
@@ -209,7 +242,7 @@
           <plugin>
             <groupId>com.github.siom79.japicmp</groupId>
             <artifactId>japicmp-maven-plugin</artifactId>
-            <version>0.27.0</version>
+            <version>1.1.0</version>
             <configuration>
               <oldVersion><file><path>${released.jar}</path></file></oldVersion>
               <newVersion><file><path>target/${project.build.finalName}.jar</path></file></newVersion>

@@ -32,7 +32,7 @@ import org.apache.hc.core5.http.protocol.HttpContext;
 import org.apache.hc.core5.net.URIAuthority;
 
 /**
- * Sends requests with Apache HttpClient, on the thread of the caller. The client of Java 17 cannot close its
+ * Sends requests with Apache HttpClient, on the thread of the caller. The client of the JDK cannot close only its idle
  * connections, and tries only the first address of a name.
  */
 final class ApacheTransport implements Transport {
@@ -48,7 +48,7 @@ final class ApacheTransport implements Transport {
         http = HttpClients.custom().setConnectionManager(connections).setRequestExecutor(new Sender())
                 .setRoutePlanner(new SystemDefaultRoutePlanner(ProxySelector.getDefault()))
                 .disableAutomaticRetries().disableRedirectHandling().disableContentCompression()
-                .disableConnectionState().disableDefaultUserAgent()
+                .disableConnectionState()
                 .disableAuthCaching().setDefaultAuthSchemeRegistry(name -> null)
                 .disableCookieManagement().setDefaultCookieSpecRegistry(name -> null).build();
     }

@@ -49,7 +49,7 @@ final class Connections extends PoolingHttpClientConnectionManager {
     }
 
     Connections(SSLContext tls, DnsResolver names) {
-        super(operator(tls, names), PoolConcurrencyPolicy.STRICT, PoolReusePolicy.LIFO, null,
+        super(operator(tls, names), PoolConcurrencyPolicy.STRICT, PoolReusePolicy.LIFO, null, null,
                 ManagedHttpClientConnectionFactory.builder().http1Config(LIMITS).build());
         // The extension of a lease must not wait for the connection of another call.
         setMaxTotal(Integer.MAX_VALUE);

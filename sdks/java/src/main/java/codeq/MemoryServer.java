@@ -280,7 +280,7 @@ final class MemoryServer implements Transport {
         if (!isHeld(task, body.leaseToken())) {
             return leaseLost();
         }
-        task.logs.get(task.logs.size() - 1).add(body.text(), body.offset());
+        task.logs.getLast().add(body.text(), body.offset());
         return new MemoryReply(200, Map.of());
     }
 

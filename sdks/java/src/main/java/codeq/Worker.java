@@ -289,10 +289,7 @@ public final class Worker implements AutoCloseable {
             return this;
         }
 
-        /**
-         * Sets the executor for handlers. Default: a pool of threads; from Java 21, virtual threads for more than 256
-         * slots.
-         */
+        /** Sets the executor for handlers. Default: a pool of threads, or virtual threads for more than 256 slots. */
         public Builder executor(Executor executor) {
             this.executor = executor;
             return this;
@@ -342,15 +339,9 @@ public final class Worker implements AutoCloseable {
     }
 
     private static ExecutorService threads(int slots, String name) {
-        try {
-            if (slots > PLATFORM_THREADS) {
-                // The SDK is compiled for Java 17, so it finds the method by its name.
-                return (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
-            }
-        } catch (ReflectiveOperationException olderRuntime) {
-            LOG.log(Level.DEBUG, "this runtime has no virtual threads");
-        }
-        return Executors.newCachedThreadPool(task -> daemon(task, name));
+        return slots > PLATFORM_THREADS
+                ? Executors.newVirtualThreadPerTaskExecutor()
+                : Executors.newCachedThreadPool(task -> daemon(task, name));
     }
 
     static Thread daemon(Runnable task, String name) {
