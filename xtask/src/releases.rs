@@ -1,5 +1,6 @@
 //! Builds the program of each release once, and keeps it by its commit.
 
+use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -13,12 +14,8 @@ use crate::repository::{cargo, root};
 
 pub(crate) const LATEST: Release = RELEASES[RELEASES.len() - 1];
 
-/// The tables of the manifests that decide how dependencies are compiled.
-const SHARED: [(&str, &str); 3] = [
-    ("Cargo.toml", "[profile.dev]"),
-    ("Cargo.toml", "[profile.dev.package]"),
-    ("crates/cli/Cargo.toml", "[target.'cfg(all())'.dependencies]"),
-];
+/// The tables of the manifest that decide how dependencies are compiled.
+const SHARED: [&str; 2] = ["[profile.dev]", "[profile.dev.package]"];
 
 /// Returns the program of a release without optimisation, and builds it from git if the build folder lacks it.
 pub(crate) fn program(release: &Release) -> Result<PathBuf> {
@@ -59,14 +56,12 @@ pub(crate) fn released_cargo(release: &Release, folder: &Path) -> Result<Command
     command.current_dir(&sources).env("CARGO_TARGET_DIR", folder);
     command.envs([("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_INCREMENTAL", "0")]);
     if release.version == LATEST.version {
-        for (file, header) in SHARED {
-            let [old, new] = [sources.join(file), root().join(file)].map(std::fs::read_to_string);
-            let (old, new) = (old?, new?);
-            std::fs::write(
-                sources.join(file),
-                format!("{}\n{}\n", old.replace(table(&old, header), ""), table(&new, header)),
-            )?;
+        let manifest = sources.join("Cargo.toml");
+        let (mut released, current) = (read_to_string(&manifest)?, read_to_string(root().join("Cargo.toml"))?);
+        for header in SHARED {
+            released = format!("{}\n{}\n", released.replace(table(&released, header), ""), table(&current, header));
         }
+        std::fs::write(manifest, released)?;
         command.args(["--config", "profile.dev.package.queue.opt-level=0"]);
         // Only intermediate files go there, each with a hash in its name.
         command.env("CARGO_BUILD_BUILD_DIR", target());
