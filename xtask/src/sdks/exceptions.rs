@@ -2,7 +2,7 @@
 //!
 //! A test that a change breaks belongs here only if it uses private names, expects a wrong result that the changelog
 //! lists as fixed, or contradicts a later release. Any other failure is a broken promise. A race in a test or in its
-//! servers is repaired here too.
+//! servers is repaired here too, and so is a test that the SDK of the release fails on today's version of its language.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use Change::{Remove, Replace, Skip};
 struct Exception {
     /// `None` for each release that has the files.
     release: Option<&'static str>,
-    /// Whether the reason lies in today's server, so that it also applies to the SDK of the release.
+    /// Whether the reason lies outside today's SDK, so that it also applies to the SDK of the release.
     with_released_sdk: bool,
     reason: &'static str,
     /// Each with the path of a file in the sources of the release.
@@ -99,6 +99,12 @@ const EXCEPTIONS: &[Exception] = &[
                 "Load(request.Context().Value(http.LocalAddrContextKey)",
             )),
         ],
+    },
+    Exception {
+        release: Some("0.5.0"),
+        with_released_sdk: true,
+        reason: "With gevent on Python 3.14, the SDK of the release waits for a host name until its request times out.",
+        changes: &[("sdks/python/tests/test_celery.py", Replace("codeq://localhost", "codeq://127.0.0.1"))],
     },
     of("0.5.0", "It expects a refusal that has broken programs of 0.4.0. The SDK warns, unless it is `strict`.", &[
         ("sdks/python/tests/test_versions.py", Skip(&["test_a_record_is_not_replaced_by_its_defaults"])),

@@ -14,7 +14,8 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable
-from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 log = logging.getLogger("codeq")
@@ -98,14 +99,20 @@ class Loop(asyncio.SelectorEventLoop):
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
         """Resolves a name or reads a token. The main thread would join the greenlets of a pool at its end, and hang."""
-        outcome: Future[Any] = Future()
-        outcome.set_running_or_notify_cancel()
+        outcome = self.create_future()
+
+        def settle(setter: Callable[[Any], None], value: object) -> None:
+            if not outcome.cancelled():
+                setter(value)
 
         def run() -> None:
             try:
-                outcome.set_result(func(*args))
+                end = partial(settle, outcome.set_result, func(*args))
             except Exception as error:
-                outcome.set_exception(error)
+                end = partial(settle, outcome.set_exception, error)
+            # `asyncio.wrap_future` would not wake the loop, because a greenlet runs in the loop's own thread.
+            with suppress(RuntimeError):  # The loop has closed.
+                self.call_soon_threadsafe(end)
 
         threading.Thread(target=run, daemon=True).start()
-        return asyncio.wrap_future(outcome, loop=self)
+        return outcome
