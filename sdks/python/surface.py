@@ -25,6 +25,7 @@ def load(folder: str | Path) -> griffe.Module:
     package = griffe.load("codeq", search_paths=[folder], try_relative_path=False, allow_inspection=False)
     assert isinstance(package, griffe.Module)
     add_pairs(package)
+    drop_type_variables(package)
     return package
 
 
@@ -37,6 +38,17 @@ def add_pairs(parent: griffe.Object) -> None:
             for *names, flow in re.findall(r"(\w+), (\w+) = both\((\w+)\)", member.source):
                 for name in names:
                     member.set_member(name, griffe.Function(name, parameters=member[flow].parameters, returns=member[flow].returns))
+
+
+def drop_type_variables(parent: griffe.Object) -> None:
+    """Removes type variables and `Generic` bases, so that `class C(Generic[T])` of a release equals `class C[T]`."""
+    for name, member in list(parent.members.items()):
+        if isinstance(member, griffe.Module):
+            drop_type_variables(member)
+        elif isinstance(member, griffe.Class):
+            member.bases = [base for base in member.bases if not str(base).startswith("Generic[")]
+        elif isinstance(member, griffe.Attribute) and str(member.value).startswith(("TypeVar(", "ParamSpec(")):
+            parent.del_member(name)
 
 
 def public_paths(package: griffe.Module) -> set[str]:

@@ -7,7 +7,7 @@ import hmac
 import os
 import threading
 from collections.abc import Callable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from queue import Queue
 
@@ -74,7 +74,7 @@ def test_a_schedule_runs_although_each_start_sets_it_again(codeq: Installation) 
     """A program that restarts more often than the interval passes the present as the start."""
 
     def restart() -> bool:
-        codeq(f"schedule set sync pull --every 2s --start-at {datetime.now(timezone.utc).isoformat()}")
+        codeq(f"schedule set sync pull --every 2s --start-at {datetime.now(UTC).isoformat()}")
         return bool(codeq.tasks("sync"))
 
     until(restart, "the schedule has run")

@@ -90,7 +90,7 @@ def with_tabs(page: str, text: str) -> str:
 
     def written(group: re.Match[str]) -> str:
         before, *parts = re.split(r"^\*\*([\w ]+)\*\*$", group[1], flags=re.MULTILINE)
-        return str(before) + "".join(map(tab, parts[::2], parts[1::2]))
+        return str(before) + "".join(map(tab, parts[::2], parts[1::2], strict=True))
 
     def linked(group: re.Match[str]) -> str:
         tabs = []

@@ -6,8 +6,10 @@ pdoc documents the wrapped function, so it would show both methods as blocking a
 
 import inspect
 import runpy
-from types import FunctionType
+from types import FunctionType, ModuleType
 
+from codeq import app, function
+from codeq.routes import base
 from codeq.routes.base import Routes
 
 
@@ -27,6 +29,17 @@ def describe(group: type[Routes]) -> None:
         describe(subclass)
 
 
+def expose_type_parameters(module: ModuleType) -> None:
+    """Adds the type parameters of classes and functions to their module, which is the only place where pdoc looks for them."""
+    members = list(vars(module).values())
+    members += [each for member in members if inspect.isclass(member) for each in vars(member).values()]
+    for member in members:
+        if inspect.isclass(member) or inspect.isfunction(member):
+            vars(module).update({each.__name__: each for each in member.__type_params__})
+
+
 if __name__ == "__main__":
     describe(Routes)
+    for module in (app, base, function):
+        expose_type_parameters(module)
     runpy.run_module("pdoc", run_name="__main__")

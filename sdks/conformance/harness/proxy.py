@@ -136,7 +136,7 @@ class ProxyHandler(BaseHTTPRequestHandler):
             connection.request(self.command, self.path, body or None, headers)
             response = connection.getresponse()
             text = response.read()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self.close_connection = True
             return None
         finally:

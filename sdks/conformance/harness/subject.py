@@ -140,6 +140,6 @@ class Subject:
         try:
             self._process.stdin.close()
             self._process.wait(10)
-        except (OSError, subprocess.TimeoutExpired):
+        except OSError, subprocess.TimeoutExpired:
             pass
         self.kill()

@@ -26,7 +26,7 @@ class Sentry(Middleware):
             scope.set_context("task", {"id": job.id, "attempt": job.attempt})
             try:
                 yield
-            except (Release, Retry):
+            except Release, Retry:
                 raise
             except Exception:
                 sentry_sdk.capture_exception()

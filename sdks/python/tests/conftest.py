@@ -17,9 +17,6 @@ sys.path[:0] = [str(SDK.parent / "conformance"), str(SDK / "examples")]
 
 from harness import Run, Server  # noqa: E402 - the folder was added above
 
-# Django's tasks need Python 3.12.
-collect_ignore = ["test_django.py", "test_django_worker.py"] if sys.version_info < (3, 12) else []
-
 
 @pytest.fixture(scope="session")
 def servers() -> Iterator[Run]:

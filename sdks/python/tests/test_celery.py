@@ -7,7 +7,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -105,7 +105,7 @@ def test_other_producers_call_tasks(site: Site) -> None:
 
 
 def test_an_eta_waits_in_the_server(site: Site) -> None:
-    eta = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=2)
+    eta = datetime.now(UTC).replace(microsecond=0) + timedelta(days=2)
     result = site.call("echo", 1, eta=eta).delay()
     [task] = site.tasks(result)
     assert (task.state, task.run_at, result.state) == ("DELAYED", eta, "PENDING")

@@ -6,7 +6,7 @@ import json
 import uuid
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
 from typing import Any, Literal, TypedDict
@@ -46,7 +46,7 @@ class Model(BaseModel):
         (tuple[int, ...], (1, 2, 3)),
         (Sequence[int], [1, 2]),
         (Literal["a", "b"], "b"),
-        (datetime, datetime(2030, 1, 2, tzinfo=timezone.utc)),
+        (datetime, datetime(2030, 1, 2, tzinfo=UTC)),
         (date, date(2030, 1, 2)),
         (uuid.UUID, uuid.UUID(int=7)),
         (Address, {"city": "Graz"}),

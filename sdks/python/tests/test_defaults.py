@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 from harness import LONGEST, Server, until
@@ -67,7 +67,7 @@ def test_a_redrive_keeps_outcomes_skips_full_queues_and_can_be_forced(app: Codeq
 
 @pytest.mark.parametrize(("counts_from_start", "hour"), [(True, 14), (False, 0)])
 def test_an_interval_counts_from_its_start_or_from_1970(app: Codeq, counts_from_start: bool, hour: int) -> None:
-    task, start = NewTask("python.interval", 1), datetime(2100, 1, 1, 14, tzinfo=timezone.utc)
+    task, start = NewTask("python.interval", 1), datetime(2100, 1, 1, 14, tzinfo=UTC)
     schedule = app.schedules.set(f"at-{hour}", task, every=86_400, start_at=start, counts_from_start=counts_from_start)
     app.schedules.delete(task.queue, schedule.name)
     assert schedule.next_runs[0].at.hour == hour

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from harness import LONGEST, PASS, Run, free_ports, until
@@ -39,7 +39,7 @@ def test_a_worker_sets_the_declared_schedules(app: Codeq) -> None:
     assert app.schedules.run("python.tick", "nightly").schedule == "nightly"
     assert not app.schedules.resume("python.tick", "often").paused
     assert app.schedules.set("often", tick.prepare(), every=timedelta(hours=1)).every == 3600
-    start = datetime(2100, 1, 1, tzinfo=timezone.utc)
+    start = datetime(2100, 1, 1, tzinfo=UTC)
     limited = app.schedules.set("often", tick.prepare(), cron="@daily", overlap="skip", start_at=start, end_at=start)
     assert (limited.overlap, limited.end_at, [run.at for run in limited.next_runs]) == ("skip", start, [start])
     app.schedules.delete("python.tick", "often")
@@ -85,7 +85,7 @@ def test_queues_policies_and_lists(app: Codeq) -> None:
     task = app.create(queue, "single")
     assert app.edit(task.id, payload="edited", delay=60).state == "DELAYED"
     assert [entry.type for entry in app.history(task.id)] == ["created", "edited"]
-    since = datetime.now(timezone.utc) - timedelta(hours=1)
+    since = datetime.now(UTC) - timedelta(hours=1)
     bulk = app.find(queue=queue, labels={"kind": "bulk"}, created_after=since, order="created", with_data=True)
     assert [each.payload for each in bulk] == list(range(120))
 

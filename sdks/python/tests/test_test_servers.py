@@ -7,7 +7,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -179,7 +179,7 @@ OF_SINGLE_TASKS: list[tuple[Any, str | None]] = [
     ({"key": "k" * 257}, "idempotencyKey"),
     ({"key": "k", "key_mode": "unique"}, "idempotencyMode"),
     ({"key": "k", "key_mode": "debounce", "ordering_key": "other"}, "orderingKey"),
-    ({"expires_at": datetime(2020, 1, 1, tzinfo=timezone.utc)}, "expiresAt"),
+    ({"expires_at": datetime(2020, 1, 1, tzinfo=UTC)}, "expiresAt"),
 ]
 """Like `OPTIONS`, each with the field that the server refuses."""
 

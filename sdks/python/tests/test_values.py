@@ -7,14 +7,14 @@ import pickle
 from collections import OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NotRequired
 
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, SecretStr
-from typing_extensions import NotRequired, TypedDict
+from typing_extensions import TypedDict
 
 from codeq import Codeq, Mismatch, Refused, TaskFailed, TaskFunction, current_job
 
@@ -81,7 +81,7 @@ def echo(app: Codeq, hint: Any) -> TaskFunction[..., Any, Any]:
         (dict[int, str], {7: "a"}),
         (Mail | Letter, Letter("ada", "Main")),
         (Letter | Mail, Mail("ada")),
-        (Strict, Strict(at=datetime(2030, 1, 1, tzinfo=timezone.utc))),
+        (Strict, Strict(at=datetime(2030, 1, 1, tzinfo=UTC))),
         (Aliased, Aliased(user_id=7)),
         (Extended, {"name": "ada"}),
         (OrderedDict[str, int], OrderedDict(b=1, a=2)),

@@ -7,7 +7,8 @@ use crate::interop::setup::{Setup, source};
 use crate::repository::root;
 
 pub(super) fn check(setup: &Setup) -> Result<()> {
-    printed(setup.command("python3").args(["-m", "venv", "airflow"]))?;
+    // Airflow does not support Python 3.15.
+    printed(setup.command("python3.14").args(["-m", "venv", "airflow"]))?;
     // In one command, pip fails if the SDK contradicts a version of Airflow.
     let mut pip = setup.command(setup.path("airflow/bin/pip"));
     pip.args(["install", "--quiet", "--no-compile", "--disable-pip-version-check", "--requirement"]);

@@ -173,15 +173,14 @@ pub(super) const PYTHON: Released = Released {
         subject: "venv/bin/python release/sdks/python/conformance.py",
         tests: r#"mkdir sdk; cp -r "$SDK"/{src,pyproject.toml} release/sdks/python/{README.md,examples,tests} sdk
             ln -s release/sdks/conformance .; export CHECKOUT=$PWD/release; cd sdk
-            ../venv/bin/pytest
-            ../../python/django/bin/pytest tests/test_django*.py"#,
+            ../venv/bin/pytest"#,
     },
     sdk: Pairing {
         build: "../python/venv/bin/pip install --quiet --no-compile --no-build-isolation --target packages \
             release/sdks/python",
         subject: "env PYTHONPATH=packages python3 release/sdks/python/conformance.py",
         tests: r#"export PYTHONPATH=$PWD/packages CHECKOUT=$PWD/release; tools=$PWD/../python; cd release/sdks/python
-            "$tools/venv/bin/pytest"; PYTHONPATH=$PWD/src "$tools/django/bin/pytest" tests/test_django*.py
+            "$tools/venv/bin/pytest"
             if [ -e src/codeq/celery/values.py ]; then # From 0.5.0 on, Celery's processes can be mixed.
                 mixed=("$tools/venv/bin/pytest" "$SDK/tests/test_celery_canvases.py" -k same_results)
                 CODEQ_OTHER_SDK=$SDK/src "${mixed[@]}"

@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, TypedDict, Unpack
 from urllib.parse import quote
 
 from . import creation
@@ -34,12 +34,8 @@ from .task import Task
 from .transport import Transport
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from .testing import TestServer
     from .worker import Worker
-
-Hook = TypeVar("Hook", bound=Callable[[Event], object])
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -192,7 +188,7 @@ class Codeq(Tasks):
         """Adds a middleware, which surrounds creations and handlers."""
         self.middleware.append(middleware)
 
-    def on_event(self, hook: Hook) -> Hook:
+    def on_event[Hook: Callable[[Event], object]](self, hook: Hook) -> Hook:
         """Adds a function that gets the events of this application's workers. It runs in their event loop and must not block."""
         self.hooks.append(hook)
         return hook

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from .calls import Answer, Flow, Pause, pause, pause_after_loss
 from .errors import Error, OutcomeUnknown, Problem, Refused
-
-T = TypeVar("T")
 
 BATCH_MAX = 100
 """Default limit of the server for the items in a request."""
 BATCH_BYTES_MAX = 8 << 20
 
 
-def send_items(
+def send_items[T](
     items: Sequence[bytes],
     post: Callable[[bytes, float], Flow[Answer]],
     read: Callable[[dict[str, Any]], T],

@@ -19,13 +19,11 @@ import threading
 import time
 from collections.abc import Callable, Collection, Generator, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from .errors import Error, OutcomeUnknown, Problem, Refused, Unavailable
 from .nodes import nodes_of
-
-T = TypeVar("T")
 
 log = logging.getLogger("codeq")
 
@@ -135,7 +133,7 @@ class Missed:
     is_timeout: bool = False
 
 
-Flow = Generator["Attempt | Pause | Read", "Answer | Missed | None", T]
+type Flow[T] = Generator[Attempt | Pause | Read, Answer | Missed | None, T]
 
 
 def pause(tries: int) -> float:

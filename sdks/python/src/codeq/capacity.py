@@ -86,9 +86,8 @@ def refusal_in(error: BaseException | None, outer: Collection[int] = ()) -> Erro
         if isinstance(error, Error) and error._releases_task:
             return error
         seen.add(id(error))
-        # Python 3.10 lacks the class.
-        if any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__):
-            found = [refusal_in(each, seen) for each in getattr(error, "exceptions", ())]
+        if isinstance(error, BaseExceptionGroup):
+            found = [refusal_in(each, seen) for each in error.exceptions]
             if found and all(found):
                 return found[0]
         error = error.__cause__

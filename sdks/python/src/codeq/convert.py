@@ -6,6 +6,7 @@ the types of the module `json`. `load` reads the same types back. `Parameters` m
 
 from __future__ import annotations
 
+import annotationlib
 import base64
 import collections.abc
 import contextlib
@@ -14,7 +15,6 @@ import enum
 import functools
 import inspect
 import json
-import types
 import typing
 import uuid
 from collections.abc import Callable, Iterable, Iterator
@@ -110,9 +110,9 @@ def load(hint: Any, value: Any, place: str = "value") -> Any:
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
     if isinstance(hint, typing.NewType):
         return load(hint.__supertype__, value, place)
-    if origin is typing.Annotated or getattr(origin, "_name", "") in ("Required", "NotRequired"):
+    if origin in (typing.Annotated, typing.Required, typing.NotRequired):
         return load(arguments[0], value, place)
-    if origin in (typing.Union, types.UnionType):
+    if origin is typing.Union:
         return _load_union(arguments, value, place)
     if origin is typing.Literal:
         if value in arguments:
@@ -166,7 +166,7 @@ def _load_class(kind: type, hint: Any, arguments: tuple[Any, ...], value: Any, p
         return _parsed(lambda members: kind(**members), load_members(hints, required, value, place), place)
     if _is_typed_dict(kind):
         # With postponed annotations, the class does not know which of its keys are `NotRequired`.
-        optional = {name for name, each in _hints(kind).items() if getattr(typing.get_origin(each), "_name", "") == "NotRequired"}
+        optional = {name for name, each in _hints(kind).items() if typing.get_origin(each) is typing.NotRequired}
         return load_members(_hints(kind), vars(kind)["__required_keys__"] - optional, value, place)
     if issubclass(kind, (enum.Enum, PurePath)) or kind in (uuid.UUID, Decimal):
         return _parsed(kind, value, place)
@@ -175,8 +175,7 @@ def _load_class(kind: type, hint: Any, arguments: tuple[Any, ...], value: Any, p
     if kind in (bytes, bytearray) and not isinstance(value, list):
         return _parsed(lambda text: kind(base64.b64decode(text, validate=True)), _checked(value, str, "a string", place), place)
     if kind in (datetime, date, time):
-        text = _checked(value, str, "a string", place)
-        return _parsed(kind.fromisoformat, text.replace("Z", "+00:00") if kind is not date else text, place)
+        return _parsed(kind.fromisoformat, _checked(value, str, "a string", place), place)
     if kind is float:
         if isinstance(value, (int, float)) and not isinstance(value, bool):
             return float(value)
@@ -309,7 +308,7 @@ def _alternatives(hints: Iterable[Any], seen: set[type]) -> Iterator[type]:
     """Yields the record classes in the unions of `hints` and of their fields."""
     for hint in hints:
         arguments = typing.get_args(hint)
-        if typing.get_origin(hint) in (typing.Union, types.UnionType):
+        if typing.get_origin(hint) is typing.Union:
             yield from (typing.get_origin(each) or each for each in arguments if is_record(each))
         yield from _alternatives(arguments, seen)
         if not arguments and is_record(hint) and hint not in seen:
@@ -333,7 +332,8 @@ class Parameters:
         """Raises `TypeError` if the function has a parameter that a payload cannot describe. `is_strict` is `strict` of `Codeq`."""
         self.is_strict = is_strict
         self._function = function
-        self._signature = inspect.signature(function)
+        # A hint may name a class that the module defines later.
+        self._signature = inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
         for name, parameter in self._signature.parameters.items():
             if parameter.kind in (parameter.VAR_POSITIONAL, parameter.POSITIONAL_ONLY):
                 raise TypeError(f"the parameter {name!r} of {function.__qualname__} must be usable by its name")
@@ -534,7 +534,8 @@ def load_returned(function: Callable[..., object], value: Any) -> Any:
     while isinstance(function, functools.partial):
         function = function.func
     try:
-        if "return" not in getattr(function, "__annotations__", ()):
+        # A wrapper that is not a function, such as that of `functools.cache`, has no attribute `__annotations__`.
+        if "return" not in annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF):
             return value
         hint = typing.get_type_hints(function)["return"]
         if typing.get_origin(hint) in (collections.abc.Awaitable, collections.abc.Coroutine):
@@ -552,7 +553,7 @@ def _name_of(function: Callable[..., object]) -> str:
 def _item(hint: Any) -> Any:
     """Returns the hint for the items of a list, without the exceptions that stand for failures."""
     item = (*typing.get_args(hint), Any)[0]
-    if typing.get_origin(item) not in (typing.Union, types.UnionType):
+    if typing.get_origin(item) is not typing.Union:
         return item
     kept = [each for each in typing.get_args(item) if not (type(each) is type and issubclass(each, BaseException))]
     return typing.Union[tuple(kept or [None])]  # noqa: UP007 - the number of members varies

@@ -8,7 +8,7 @@ import logging
 import secrets
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from typing import Any, TypeVar
+from typing import Any
 
 from .batching import BATCH_MAX, fitting, send_items
 from .calls import MINIMAL, Answer, Calls, Flow, post
@@ -20,8 +20,6 @@ from .session import Keys
 from .task import Task
 from .task_rules import with_field
 
-T = TypeVar("T")
-
 log = logging.getLogger("codeq")
 
 COPY_CODES = ("sequence_settled", "idempotency_conflict")
@@ -30,7 +28,7 @@ RENEWALS_MAX = 2
 """Number of new sessions for one creation. One is enough, unless the process is copied again meanwhile."""
 
 
-def surrounded(middleware: Sequence[Middleware], tasks: list[NewTask], send: Callable[[Creation], Flow[T]]) -> Flow[T]:
+def surrounded[T](middleware: Sequence[Middleware], tasks: list[NewTask], send: Callable[[Creation], Flow[T]]) -> Flow[T]:
     """Runs a creation inside the middleware."""
     creation = Creation(tasks)
     if not middleware:
@@ -42,7 +40,7 @@ def surrounded(middleware: Sequence[Middleware], tasks: list[NewTask], send: Cal
     raise RuntimeError("a middleware has suppressed the error of a creation")
 
 
-def _naming_field(creation: Creation, send: Callable[[Creation], Flow[T]]) -> Flow[T]:
+def _naming_field[T](creation: Creation, send: Callable[[Creation], Flow[T]]) -> Flow[T]:
     try:
         return (yield from send(creation))
     except Refused as refusal:

@@ -7,8 +7,8 @@ import functools
 import inspect
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Unpack, overload
 
 from .convert import ItemParameters, Mismatch, Parameters
 from .errors import MissingResult, TaskFailed
@@ -16,15 +16,7 @@ from .options import NewTask, TaskOptions
 from .task import ServerWarning, Task
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from .app import Codeq
-
-P = ParamSpec("P")
-R = TypeVar("R")
-D = TypeVar("D")
-"""What a direct call of a task function returns: `R`, or a coroutine that returns `R`."""
-Item = TypeVar("Item")
 
 
 @dataclass(frozen=True)
@@ -40,7 +32,7 @@ class _InvalidCall(TaskFailed, Mismatch):
     """A strict application refuses the arguments of `call`. It is a `TaskFailed`, as the refusal by a worker would be."""
 
     def __init__(self, queue: str, mismatch: Mismatch) -> None:
-        now = datetime.now(timezone.utc)
+        now = datetime.now(UTC)
         super().__init__(Task("", queue, "FAILED", None, 0, 0, 0, now, error=f"invalid payload: {mismatch}"))
 
 
@@ -52,12 +44,12 @@ class TaskDecorator:
         self._app, self._queue, self._options = app, queue, options
 
     @overload
-    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]) -> TaskFunction[P, R, Coroutine[Any, Any, R]]: ...
+    def __call__[**P, R](self, function: Callable[P, Coroutine[Any, Any, R]]) -> TaskFunction[P, R, Coroutine[Any, Any, R]]: ...
 
     @overload
-    def __call__(self, function: Callable[P, R]) -> TaskFunction[P, R, R]: ...
+    def __call__[**P, R](self, function: Callable[P, R]) -> TaskFunction[P, R, R]: ...
 
-    def __call__(self, function: Callable[P, Any]) -> TaskFunction[P, Any, Any]:
+    def __call__[**P](self, function: Callable[P, Any]) -> TaskFunction[P, Any, Any]:
         """Registers `function`."""
         return _registered(TaskFunction(self._app, self._queue or function.__name__, function, self._options))
 
@@ -70,30 +62,35 @@ class ManyDecorator:
         self._app, self._queue, self._options, self._many = app, queue, options, many
 
     @overload
-    def __call__(
+    def __call__[Item, R](
         self, function: Callable[[list[Item]], Coroutine[Any, Any, Sequence[R | Exception]]]
     ) -> TaskFunction[[Item], R, Any]: ...
 
     @overload
-    def __call__(self, function: Callable[[list[Item]], Sequence[R | Exception]]) -> TaskFunction[[Item], R, Any]: ...
+    def __call__[Item, R](self, function: Callable[[list[Item]], Sequence[R | Exception]]) -> TaskFunction[[Item], R, Any]: ...
 
     @overload
-    def __call__(self, function: Callable[[list[Item]], Coroutine[Any, Any, None] | None]) -> TaskFunction[[Item], None, Any]: ...
+    def __call__[Item](
+        self, function: Callable[[list[Item]], Coroutine[Any, Any, None] | None]
+    ) -> TaskFunction[[Item], None, Any]: ...
 
     def __call__(self, function: Callable[..., Any]) -> TaskFunction[..., Any, Any]:
         """Registers `function`."""
         return _registered(TaskFunction(self._app, self._queue or function.__name__, function, self._options, self._many))
 
 
-def _registered(function: TaskFunction[P, Any, Any]) -> TaskFunction[P, Any, Any]:
+def _registered[**P](function: TaskFunction[P, Any, Any]) -> TaskFunction[P, Any, Any]:
     if other := function.app.tasks.get(function.queue):
         raise ValueError(f"the queue {function.queue!r} already has the function {other.function.__qualname__}")
     function.app.tasks[function.queue] = function
     return function
 
 
-class TaskFunction(Generic[P, R, D]):
-    """A function that workers run. Calling it directly runs it here, without a task."""
+class TaskFunction[**P, R, D]:
+    """A function that workers run. Calling it directly runs it here, without a task.
+
+    `D` is what a direct call returns: `R`, or a coroutine that returns `R`.
+    """
 
     def __init__(self, app: Codeq, queue: str, function: Callable[P, Any], options: TaskOptions, many: Many | None = None) -> None:
         """Created by `Codeq.task` and `Codeq.task_many`."""
@@ -182,7 +179,7 @@ class TaskFunction(Generic[P, R, D]):
         return value
 
 
-class TaskHandle(Generic[R]):
+class TaskHandle[R]:
     """A created task."""
 
     def __init__(self, app: Codeq, task: Task, convert: Callable[[Any], Any]) -> None:

@@ -74,5 +74,5 @@ def emit(hooks: Iterable[Callable[[Event], object]], event: Event) -> None:
     for hook in hooks:
         try:
             hook(event)
-        except (Exception, SystemExit):
+        except Exception, SystemExit:
             log.exception("a hook failed for the event %s", event.kind)

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Sequenc
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from enum import Enum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from . import attempts, capacity
 from .calls import Answer, Flow, Request
@@ -27,8 +27,6 @@ from .parts import asplit, split
 from .task import Task
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from .app import Codeq
     from .routes.base import Listing
     from .routes.batches import Batch, BatchOptions, BatchResult
@@ -38,7 +36,7 @@ NAME_BYTES_MAX = 128
 _FIRST_USE = threading.Lock()
 
 
-class Interruption(str, Enum):
+class Interruption(str, Enum):  # noqa: UP042 - `StrEnum` would change what `str` returns
     """The reason why a handler should stop."""
 
     LEASE_LOST = "lease_lost"
@@ -130,7 +128,7 @@ class Job:
     async def await_interruption(self, length: float | None = None) -> Interruption | None:
         """Like `wait`, for handlers with `async def`."""
         loop, woken = asyncio.get_running_loop(), asyncio.Event()
-        with self._waking(lambda: loop.call_soon_threadsafe(woken.set)), suppress(asyncio.TimeoutError):
+        with self._waking(lambda: loop.call_soon_threadsafe(woken.set)), suppress(TimeoutError):
             await asyncio.wait_for(woken.wait(), length)
         return self._interruption
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import NamedTuple
 
 HEAD_BYTES = 4 << 10
@@ -16,7 +16,7 @@ def line_of(text: object) -> bytes:
         content = str(text).removesuffix("\n")
     except Exception:
         content = f"({type(text).__name__} has no readable text)"
-    time = datetime.now(timezone.utc).time().isoformat("milliseconds")
+    time = datetime.now(UTC).time().isoformat("milliseconds")
     return f"{time} {content}\n".encode(errors="backslashreplace")
 
 

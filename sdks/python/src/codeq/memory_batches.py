@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from .errors import Problem, Refused
@@ -180,7 +180,7 @@ class MemoryBatches:
         return self._done[scope, key].view()
 
     def _new(self, body: Json, parent: str | None = None) -> MemoryBatch:
-        name, now = f"test-batch-{len(self._batches) + 1}", datetime.now(timezone.utc).isoformat()
+        name, now = f"test-batch-{len(self._batches) + 1}", datetime.now(UTC).isoformat()
         shown = {"batchId": name, "name": body.get("name"), "labels": body.get("labels"), "parentId": parent, "createdAt": now}
         batch = MemoryBatch(shown, body["callbacks"], is_sealed=not body.get("open"))
         batch.add(body["tasks"])

@@ -6,11 +6,8 @@ import copy
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
+from datetime import UTC, datetime, timedelta
+from typing import Any, Literal, TypedDict, Unpack
 
 QUEUE_NAME = re.compile(r"[A-Za-z0-9._:-]{1,128}")
 """The names that the server accepts for a queue."""
@@ -167,7 +164,7 @@ def seconds(length: float | timedelta) -> float:
 
 def timestamp(time: datetime) -> str:
     """Returns a time in the format of RFC 3339. A time without a zone is local."""
-    return time.astimezone(timezone.utc).isoformat()
+    return time.astimezone(UTC).isoformat()
 
 
 def _backoff(backoff: Backoff) -> dict[str, object]:

@@ -215,7 +215,7 @@ def _warning(members: dict[str, Any]) -> ServerWarning:
 
 def read_time(text: str) -> datetime:
     """Reads a time in the format of RFC 3339."""
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+    return datetime.fromisoformat(text)
 
 
 _DEFAULTS = {each.name: each.default for each in fields(Task) if each.default is not MISSING}

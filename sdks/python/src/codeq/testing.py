@@ -14,7 +14,7 @@ import json
 import threading
 import time
 from collections.abc import Callable, Coroutine
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qs, unquote
 
@@ -287,7 +287,7 @@ class TestServer(Transport):
                 self._ignore(f"the option {option}")
         if len(dump(new.get("payload"))) > PAYLOAD_MAX:
             self._ignore("the limit for the size of a payload")
-        now = datetime.now(timezone.utc).isoformat()
+        now = datetime.now(UTC).isoformat()
         task = {"id": f"test-{len(self._tasks) + 1}", "createdAt": now, "attempts": 0, "maxAttempts": 5, "state": "READY", **new}
         if new.get("delaySeconds") or new.get("runAt"):
             task["state"] = "DELAYED"

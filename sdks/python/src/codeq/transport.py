@@ -6,11 +6,8 @@ import asyncio
 import time
 from abc import ABC, abstractmethod
 from contextlib import closing
-from typing import TypeVar
 
 from .calls import Answer, Attempt, Flow, Missed, Pause, Read
-
-T = TypeVar("T")
 
 
 class Transport(ABC):
@@ -32,7 +29,7 @@ class Transport(ABC):
         """Waits for the next part of a stream, with asyncio."""
         return self.read(step)
 
-    def drive(self, flow: Flow[T]) -> T:
+    def drive[T](self, flow: Flow[T]) -> T:
         """Runs a flow to its end. If the caller is interrupted, the flow is closed at once."""
         with closing(flow):
             try:
@@ -47,7 +44,7 @@ class Transport(ABC):
                 result: T = end.value
                 return result
 
-    async def adrive(self, flow: Flow[T]) -> T:
+    async def adrive[T](self, flow: Flow[T]) -> T:
         """Runs a flow to its end, with asyncio. If the caller is cancelled, the flow is closed at once."""
         with closing(flow):
             try:

@@ -150,7 +150,7 @@ class Backend(KeyValueStoreBackend):
         while not result.on_ready.ready:
             try:
                 [(_, meta)] = self.get_many([result.id], interval=WAIT_MAX)
-            except (Unavailable, OutcomeUnknown):
+            except Unavailable, OutcomeUnknown:
                 time.sleep(WAIT_MAX)
             else:
                 if not result.on_ready.ready:

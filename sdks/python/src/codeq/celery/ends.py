@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from celery import states
@@ -123,7 +123,7 @@ def earlier_success(backend: Any, call: str, task: Task) -> dict[str, Any] | Non
         return None
     done = done if isinstance(done, datetime) else read_time(done)
     # An application can use an id again, and a success stays until it expires.
-    return meta if done.replace(tzinfo=done.tzinfo or timezone.utc) >= task.created_at else None
+    return meta if done.replace(tzinfo=done.tzinfo or UTC) >= task.created_at else None
 
 
 def _stored(backend: Any, call: str) -> dict[str, Any]:

@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from celery.platforms import EX_OK
 from celery.worker import state as worker_state
@@ -45,8 +45,6 @@ from .messages import Raw, end_countdown, queue_of, to_message
 from .order import QueueOrder
 from .settings import Settings, with_advice
 from .starts import STARTED, Start
-
-T = TypeVar("T")
 
 log = logging.getLogger("codeq")
 
@@ -211,7 +209,7 @@ class Holder:
             with suppress(RuntimeError):  # Another thread has just closed the holder, which ended the delivery.
                 self._loop.call_soon_threadsafe(action, *arguments)
 
-    def _wait_for(self, work: Coroutine[Any, Any, T]) -> T | None:
+    def _wait_for[T](self, work: Coroutine[Any, Any, T]) -> T | None:
         if not self._is_running:
             work.close()
             return None

@@ -7,15 +7,12 @@ import socket
 import time
 from collections import deque
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from ..http.waiting import POLL_MAX, is_ready
 from .threads import new_lock
 
-T = TypeVar("T")
 
-
-class Inbox(Generic[T]):
+class Inbox[T]:
     """A queue with a socket that is readable exactly while it has items, so that kombu's event loop can wait for it."""
 
     def __init__(self) -> None:

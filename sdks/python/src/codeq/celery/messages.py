@@ -10,7 +10,7 @@ import base64
 import json
 import re
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 from uuid import UUID
 
@@ -98,7 +98,7 @@ def end_countdown(message: Raw, task: Task) -> None:
     """Removes the `eta` of a task that the server has delayed and now grants before that time, as after a redrive."""
     headers = message["headers"]
     was_delayed = "celery.task" in task.labels or headers.get("retries")
-    if was_delayed and (eta := header_time(headers, "eta")) and eta > datetime.now(timezone.utc) + EARLY_MAX:
+    if was_delayed and (eta := header_time(headers, "eta")) and eta > datetime.now(UTC) + EARLY_MAX:
         headers["eta"] = None
 
 

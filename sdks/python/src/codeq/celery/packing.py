@@ -11,18 +11,16 @@ import json
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from ..convert import dump
 from ..errors import Refused
-
-T = TypeVar("T")
 
 UNPACKED_MAX = 128 << 20
 """Size in bytes of the largest content. One MiB could otherwise expand to a GiB in each process that reads it."""
 
 
-def send_packed(send: Callable[[Any], T], content: Any) -> T:
+def send_packed[T](send: Callable[[Any], T], content: Any) -> T:
     """Sends `content`, compressed if necessary. If that does not help, raises the refusal that names the original size."""
     try:
         return send(content)

@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 import traceback
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 from uuid import uuid4
 
@@ -186,7 +186,7 @@ def _is_cancelled(retry: Pending) -> bool:
 def _resubmit(retry: Pending, error: BaseException, stack: str) -> bool:
     """Returns whether the lease has ended. An older server lacks the route, and a full one can refuse the new payload."""
     (task_id, token), options, client = retry.lease.split(), retry.task.options, retry.transport.repeating_producer
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     cause = getattr(error, "exc", None)
     members = {
         "leaseToken": token,

@@ -7,7 +7,7 @@ import functools
 import math
 import time
 from collections.abc import Callable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from celery import current_app
@@ -43,7 +43,7 @@ from .values import Values
 def reason_of_discard(headers: dict[str, Any]) -> str:
     """Returns why Celery has discarded a call."""
     expires = header_time(headers, "expires")
-    return EXPIRED if expires and expires < datetime.now(timezone.utc) else REVOKED
+    return EXPIRED if expires and expires < datetime.now(UTC) else REVOKED
 
 
 class Message(virtual.Message):

@@ -1,4 +1,4 @@
-"""A backend for `django.tasks`. It needs Django 6, and so Python 3.12.
+"""A backend for `django.tasks`. It needs Django 6.
 
     INSTALLED_APPS += ["codeq.django"]
     TASKS = {"default": {"BACKEND": "codeq.django.CodeqBackend"}}

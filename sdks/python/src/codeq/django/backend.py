@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from django.core.checks import CheckMessage
 from django.tasks import Task, TaskResult
@@ -17,9 +17,6 @@ from ..errors import Refused
 from . import checks, options
 from .payloads import Call
 from .results import AnyResult, result_of
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 
 class CodeqBackend(BaseTaskBackend):
@@ -35,7 +32,7 @@ class CodeqBackend(BaseTaskBackend):
         """The client of the SDK. All threads share it, and the worker uses its middleware and hooks."""
         return options.client(self.alias, self.options)
 
-    def enqueue(self, task: Task[P, R], args: Iterable[Any], kwargs: Mapping[str, Any]) -> TaskResult[P, R]:
+    def enqueue[**P, R](self, task: Task[P, R], args: Iterable[Any], kwargs: Mapping[str, Any]) -> TaskResult[P, R]:
         """Creates a task. Raises `codeq.Error` if no server accepts it."""
         self.validate_task(task)
         call = Call.of(task, args, kwargs)

@@ -5,17 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from importlib import import_module
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any
 
 from django.apps import apps
 from django.tasks import Task
 from django.tasks.exceptions import InvalidTask
 from django.utils.module_loading import module_has_submodule
 
-if TYPE_CHECKING:
-    AnyTask: TypeAlias = Task[..., Any]
-else:
-    AnyTask = Task  # The class is generic only for type checkers.
+type AnyTask = Task[..., Any]
 
 
 def find(path: str) -> AnyTask:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any
 
 from django.conf import settings
 from django.tasks import TaskResult, TaskResultStatus
@@ -18,10 +18,7 @@ from ..routes.tasks import HistoryEntry
 from ..task import Task
 from .payloads import Call
 
-if TYPE_CHECKING:
-    AnyResult: TypeAlias = TaskResult[..., Any]
-else:
-    AnyResult = TaskResult  # The class is generic only for type checkers.
+type AnyResult = TaskResult[..., Any]
 
 STATUSES = {
     "DELAYED": "READY",

@@ -228,7 +228,7 @@ class Turns:
         """Waits for a turn. Returns false after `timeout` seconds."""
         try:
             return await (asyncio.wait_for(self.free.acquire(), timeout) if self.free.locked() else self.free.acquire())
-        except asyncio.TimeoutError:
+        except TimeoutError:
             return False
 
 

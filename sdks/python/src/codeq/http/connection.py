@@ -95,7 +95,7 @@ class Connection:
                 rest = rest[self._socket.send(rest) :]
             except (BlockingIOError, ssl.SSLWantWriteError, ssl.SSLWantReadError) as error:
                 yield Ready(self._socket, not isinstance(error, ssl.SSLWantReadError), until)
-            except (ConnectionError, ssl.SSLEOFError):
+            except ConnectionError, ssl.SSLEOFError:
                 # A server that refuses a large body answers and closes without reading it. `receive` finds the answer.
                 self._is_broken = True
                 return

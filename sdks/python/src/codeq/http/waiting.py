@@ -11,9 +11,7 @@ import socket
 import time
 from collections.abc import Generator
 from contextlib import closing
-from typing import Any, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import Any, NamedTuple
 
 POLL_MAX = 3600.0
 """Longest single wait in seconds. The system call does not accept an infinite time."""
@@ -35,7 +33,7 @@ class Resolve(NamedTuple):
     until: float
 
 
-Steps = Generator["Ready | Resolve", Any, T]
+type Steps[T] = Generator[Ready | Resolve, Any, T]
 
 
 def is_ready(connected: socket.socket, for_writing: bool, seconds: float) -> bool:
@@ -48,7 +46,7 @@ def is_ready(connected: socket.socket, for_writing: bool, seconds: float) -> boo
     return bool(poll.poll(seconds * 1000))
 
 
-def run(steps: Steps[T]) -> T:
+def run[T](steps: Steps[T]) -> T:
     """Runs steps to their end, blocking."""
     with closing(steps):
         try:
@@ -65,7 +63,7 @@ def run(steps: Steps[T]) -> T:
             return result
 
 
-async def arun(steps: Steps[T]) -> T:
+async def arun[T](steps: Steps[T]) -> T:
     """Runs steps to their end, with asyncio."""
     with closing(steps):
         try:
@@ -99,7 +97,7 @@ async def _aresolve(step: Resolve) -> Any:
     lookup = asyncio.get_running_loop().getaddrinfo(step.host, step.port, type=socket.SOCK_STREAM)
     try:
         return await asyncio.wait_for(lookup, _left(step.until))
-    except asyncio.TimeoutError:
+    except TimeoutError:
         raise TimeoutError("the name server does not answer") from None
 
 
@@ -121,7 +119,7 @@ async def _aready(step: Ready) -> Any:
         remove(descriptor)
 
 
-def resolve(future: asyncio.Future[T], value: T) -> None:
+def resolve[T](future: asyncio.Future[T], value: T) -> None:
     """Sets the result of a future unless it is done."""
     if not future.done():
         future.set_result(value)

@@ -8,7 +8,7 @@ import re
 import typing
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate
 from urllib.parse import quote, urlencode
 
 from ..calls import Flow, Request
@@ -17,10 +17,6 @@ from ..options import timestamp
 
 if TYPE_CHECKING:
     from ..app import Codeq
-
-P = ParamSpec("P")
-T = TypeVar("T")
-S = TypeVar("S", bound="Routes")
 
 
 class Routes:
@@ -38,7 +34,7 @@ class Routes:
         answer = yield from self._app._calls.call(Request(method, route, content, **fields))
         return answer.json() if answer.body else None
 
-    def _list(
+    def _list[T](
         self,
         route: str,
         member: str,
@@ -66,7 +62,7 @@ class Routes:
         return Listing(self._app, page)
 
 
-def both(
+def both[S: Routes, **P, T](
     flow: Callable[Concatenate[S, P], Flow[T]],
 ) -> tuple[Callable[Concatenate[S, P], T], Callable[Concatenate[S, P], Coroutine[Any, Any, T]]]:
     """Returns the blocking method and the asyncio method for a method that returns a flow."""
@@ -82,7 +78,7 @@ def both(
     return blocking, awaitable
 
 
-class Listing(Generic[T]):
+class Listing[T]:
     """A list at the server. `for` and `async for` read it page by page."""
 
     def __init__(self, app: Codeq, page: Callable[[str | None], Flow[tuple[list[T], str | None]]]) -> None:
@@ -134,7 +130,7 @@ def _fields(kind: Any) -> list[tuple[str, str, Any]]:
     return [(each.name, each.metadata.get("name") or camel_case(each.name), hints[each.name]) for each in dataclasses.fields(kind)]
 
 
-def read(kind: type[T], members: Mapping[str, Any]) -> T:
+def read[T](kind: type[T], members: Mapping[str, Any]) -> T:
     """Converts the members of a response to a record. Ignores the members that a later server adds."""
     fields = _fields(typing.cast("Any", kind))
     return kind(**{name: _value(hint, members[field]) for name, field, hint in fields if members.get(field) is not None})

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import Any, Literal, TypedDict, Unpack
 
 from ..calls import Flow
 from ..convert import unwrapped
@@ -20,9 +20,6 @@ from ..task import ServerWarning, require_completed
 from .base import Listing, Routes, both, named, path, read
 from .filter import CURRENT, parameters
 from .operations import Operation, redrive_members, start
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 PAGE_MAX = 500
 """The server's limit for the results on a page."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from ..calls import Flow
 from ..options import SavedState, WhenFull
@@ -13,9 +13,6 @@ from ..task import Task
 from .base import Listing, Routes, both, named, path, read, with_query
 from .filter import CURRENT, Filter, parameters
 from .operations import Operation, redrive_members, start
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, Unpack
 
 from ..calls import Flow
 from ..options import NewTask, seconds, timestamp
@@ -15,8 +15,6 @@ from ..task import ServerWarning, Task
 from .base import Listing, Routes, both, named, path, read
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from ..app import Codeq
 
 log = logging.getLogger("codeq")

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal, Unpack
 from urllib.parse import quote, urlsplit
 
 from ..calls import Attempt, Flow, Missed, Pause, Request, pause
@@ -19,9 +19,6 @@ from . import operations
 from .base import Listing, Routes, both, named, path, read, write
 from .filter import CURRENT, Filter, parameters
 from .logs import TaskLogs
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 WAIT_MAX = 30.0
 """Longest time in seconds that the server holds a request for a result."""

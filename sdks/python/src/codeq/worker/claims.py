@@ -118,7 +118,7 @@ class Claims:
             for tasks in calls:
                 self._start(tasks)
             if rest:
-                with contextlib.suppress(asyncio.TimeoutError):
+                with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._ended.wait(), rest)
 
     def _wait(self) -> float:

@@ -96,7 +96,7 @@ class Process:
         try:
             header = await self._streams[0].readexactly(LENGTH.size)
             message: Ready | Logged | Ended = pickle.loads(await self._streams[0].readexactly(*LENGTH.unpack(header)))
-        except (asyncio.IncompleteReadError, OSError):
+        except asyncio.IncompleteReadError, OSError:
             return None
         return message
 

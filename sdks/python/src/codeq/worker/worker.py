@@ -15,7 +15,7 @@ import logging
 import threading
 from collections.abc import Collection, Iterator
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from .. import local_workers
 from ..attempts import Claimant
@@ -31,8 +31,6 @@ from .settings import Settings
 from .threads import Threads
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from ..app import Codeq, WorkerOptions
 
 log = logging.getLogger("codeq")
