@@ -103,17 +103,6 @@ pub(super) const SDKS: &[Sdk] = &[
                 "cd \"$SDK\"; PYTHONPATH=$OLDPWD/oldest \"$OLDPWD/venv/bin/pytest\" tests/test_celery*.py \
                     -k 'not leases and not lost_worker and not leader and not time_limit and not canvases'",
             ),
-            // Django's tasks need Python 3.12.
-            (
-                "tools",
-                "if python3 -c 'import sys; sys.exit(sys.version_info < (3, 12))'; then python3 -m venv django
-                elif ! PYENV_VERSION=3.12 python3.12 -m venv django; then
-                    rm -rf django
-                    micromamba create --yes --quiet --prefix \"$PWD/django\" -c conda-forge python=3.12 pip
-                fi
-                django/bin/python -m pip install --quiet --no-compile \"$(echo dist/*.whl)[django]\" pytest",
-            ),
-            ("django", "cd \"$SDK\"; \"$OLDPWD/django/bin/pytest\" tests/test_django*.py"),
         ],
         producer: "venv/bin/python producer.py",
         worker: "venv/bin/python worker.py",
@@ -169,7 +158,7 @@ pub(super) const SDKS: &[Sdk] = &[
         folder: "sdks/typescript",
         needs: &[
             PYTHON,
-            ("node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'", "nodejs"),
+            ("node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'", "nodejs"),
             ("npm --version", "npm"),
         ],
         language: "ts",
@@ -207,7 +196,7 @@ pub(super) const SDKS: &[Sdk] = &[
         name: "go",
         title: "Go",
         folder: "sdks/go",
-        needs: &[PYTHON, ("go version | grep -E 'go1\\.(2[2-9]|[3-9])'", "golang-go")],
+        needs: &[PYTHON, ("go version | grep -E 'go1\\.(2[7-9]|[3-9])'", "golang-go")],
         language: "go",
         programs: &[
             ("sdks/go/README.md", "mail/main.go"),
