@@ -23,10 +23,7 @@ jobs:
         with:
           # The changed SDKs are those that differ from main.
           fetch-depth: 0
-      - run: rustup toolchain install
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: deploy/monitoring/test/go.mod
+      - uses: ./.github/actions/languages
       - run: cargo xtask check
 
   ci:

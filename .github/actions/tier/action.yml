@@ -9,14 +9,11 @@ runs:
   steps:
     # Installs the pinned tools without compiling them.
     - uses: mamba-org/setup-micromamba@v2
-    - uses: actions/setup-go@v6
-      with:
-        go-version-file: deploy/monitoring/test/go.mod
+    - uses: ./.github/actions/languages
     - shell: bash
       env:
         ARGUMENTS: ${{ inputs.arguments }}
       run: |
-        rustup toolchain install
         git config --global --add safe.directory "$PWD"
         read -ra arguments <<<"$ARGUMENTS"
         sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run "${arguments[@]}"

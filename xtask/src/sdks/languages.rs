@@ -140,7 +140,7 @@ pub(super) const SDKS: &[Sdk] = &[
                 "boot3",
                 with_maven!(
                     "mkdir boot3; cp -r \"$SDK\"/examples/spring-boot/{pom.xml,src} boot3; cd boot3
-                    sed -i '/<parent>/,/<version>/s/<version>[^<]*/<version>3.5.7/; s/-webmvc/-web/' pom.xml
+                    sed -i '/<parent>/,/<version>/s/<version>[^<]*/<version>3.5.16/; s/-webmvc/-web/' pom.xml
                     sed -i 's/tools.jackson.databind.json/com.fasterxml.jackson.databind/; s/JsonMapper/ObjectMapper/
                         s/asString/asText/' src/test/java/shop/ShopTest.java
                     maven test"

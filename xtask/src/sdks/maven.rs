@@ -5,8 +5,7 @@ macro_rules! with_maven {
     ($script:literal) => {
         concat!(
             r#"maven() {
-                mvn --batch-mode --no-transfer-progress --update-snapshots "-Dmaven.repo.local=$CACHE/maven" \
-                    -Dmaven.wagon.http.serviceUnavailableRetryStrategy.class=standard "$@"
+                mvn --batch-mode --no-transfer-progress --update-snapshots "-Dmaven.repo.local=$CACHE/maven" "$@"
             }
             "#,
             $script
