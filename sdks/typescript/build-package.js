@@ -6,10 +6,10 @@ import { buildSync } from "esbuild";
 import ts from "typescript";
 
 const FOLDER = "dist/cjs";
-const compilerOptions = { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarget.ES2022 };
+const compilerOptions = { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarget.ES2025 };
 
 const entryPoints = ["dist/src/worker/thread-main.js"];
-const [thread] = buildSync({ entryPoints, bundle: true, platform: "node", target: "node20", write: false }).outputFiles;
+const [thread] = buildSync({ entryPoints, bundle: true, platform: "node", target: "node26", write: false }).outputFiles;
 writeFileSync("dist/src/worker/thread-program.js", `export const THREAD_PROGRAM = ${JSON.stringify(thread.text)};\n`);
 
 rmSync(FOLDER, { recursive: true, force: true });

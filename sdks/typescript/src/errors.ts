@@ -1,6 +1,6 @@
 /** Errors of calls and of tasks, and the errors that a handler throws to say what happens to its task. */
 
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 
 import type { Task } from "./task.js";
 
@@ -196,7 +196,7 @@ export class InterruptedError extends Error {
 
 /** Also accepts the errors of another realm, such as those of Node.js in a test of Jest. */
 export function isError(value: unknown): value is Error {
-  return value instanceof Error || types.isNativeError(value);
+  return value instanceof Error || Error.isError(value);
 }
 
 /** Limit of the causes that the text of an error includes. A chain of causes can be a cycle. */

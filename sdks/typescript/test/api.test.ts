@@ -8,7 +8,7 @@ import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Codeq, type CodeqError, type Job, verifyWebhook, type Warning } from "../src/index.js";
-import { all, startFake, startServer } from "./server.js";
+import { startFake, startServer } from "./server.js";
 import { until } from "./time.js";
 
 const secret = "a secret that is long enough for the server";
@@ -58,13 +58,12 @@ test("a schedule creates tasks that know their time", async () => {
   const limited = await codeq.schedules.set("tick", "often", null, { cron: "@daily", overlap: "skip", startAt, endAt: startAt });
   assert.deepEqual([limited.overlap, limited.nextRuns.map(({ at }) => at)], ["skip", [startAt.toISOString()]]);
   await codeq.schedules.delete("tick", "often");
-  assert.deepEqual((await all(codeq.schedules.list())).map(({ name }) => name), ["daily"]);
+  assert.deepEqual((await Array.fromAsync(codeq.schedules.list())).map(({ name }) => name), ["daily"]);
   await assert.rejects(codeq.schedules.get("tick", "often"), { status: 404 });
 });
 
 test("the tasks of a batch get the results of their dependencies", async () => {
-  let ended!: (id: unknown) => void;
-  const end = new Promise((resolve) => { ended = resolve; });
+  const { promise: end, resolve: ended } = Promise.withResolvers();
   const handlers = {
     square: (n: number) => ({ square: n * n }),
     sum: (_: null, { dependsOn }: Job) => dependsOn.map(({ name, result }) => [name, result]),
@@ -78,7 +77,7 @@ test("the tasks of a batch get the results of their dependencies", async () => {
   await typed.batches.seal(batchId);
   typed.worker(handlers);
   assert.equal(await end, batchId);
-  const [, sum] = await all(typed.batches.tasks(batchId));
+  const [, sum] = await Array.fromAsync(typed.batches.tasks(batchId));
   assert.deepEqual(await typed.result(sum?.taskId ?? ""), { value: [["a", { square: 9 }]] });
   assert.equal((await typed.batches.get(batchId)).counts.completed, 2);
   // @ts-expect-error The payload has the wrong type.
@@ -96,12 +95,12 @@ test("a queue can be paused, limited and purged", async () => {
   await queues.deletePolicy("managed");
   await codeq.createMany("managed", [1, 2, 3], (n) => ({ labels: { n: String(n) } }));
   assert.equal((await queues.pause("managed", { reason: "night", durationMs: 60_000 })).pauseReason, "night");
-  assert.deepEqual((await all(queues.list({ paused: true }))).map(({ command }) => command), ["managed"]);
+  assert.deepEqual((await Array.fromAsync(queues.list({ paused: true }))).map(({ command }) => command), ["managed"]);
   assert.equal((await queues.resume("managed")).paused, false);
   const cancelling = await codeq.cancelMany({ queue: "managed", labels: { n: "1" }, createdAfter: new Date(0) });
   assert.equal((await operations.wait(cancelling.operationId)).changed, 1);
   assert.equal((await operations.wait((await queues.purge("managed")).operationId)).changed, 2);
-  assert.equal((await all(operations.list({ kind: "queue.purge" }))).length, 1);
+  assert.equal((await Array.fromAsync(operations.list({ kind: "queue.purge" }))).length, 1);
   await assert.rejects(codeq.cancelMany({ queue: "managed", ids: [] }), { field: "ids" });
 });
 
@@ -116,10 +115,10 @@ test("an operation can be stopped and resumed", async () => {
 
 test("lists have all pages, and a task can be edited", async () => {
   const [first] = await codeq.createMany("listed", [...Array(250).keys()]);
-  assert.equal(new Set((await all(codeq.list({ queue: "listed", state: ["READY"] }))).map(({ payload }) => payload)).size, 250);
+  assert.equal(new Set((await Array.fromAsync(codeq.list({ queue: "listed", state: ["READY"] }))).map(({ payload }) => payload)).size, 250);
   const edited = await codeq.edit(first!.id, { payload: "new", priority: 4, delayMs: 60_000 });
   assert.deepEqual([edited.payload, edited.priority, edited.state], ["new", 4, "DELAYED"]);
-  assert.deepEqual((await all(codeq.history(edited.id))).map(({ type }) => type), ["created", "edited"]);
+  assert.deepEqual((await Array.fromAsync(codeq.history(edited.id))).map(({ type }) => type), ["created", "edited"]);
 });
 
 test("only the first page of a list waits for earlier changes", async (t) => {
@@ -131,8 +130,8 @@ test("only the first page of a list waits for earlier changes", async (t) => {
   });
   t.after(fake.stop);
   await using client = new Codeq({ endpoints: fake.url });
-  await all(client.list());
-  await all(client.deadLetters.list());
+  await Array.fromAsync(client.list());
+  await Array.fromAsync(client.deadLetters.list());
   assert.deepEqual(asked, ["linearizable", null, "linearizable", null]);
 });
 
@@ -143,7 +142,7 @@ test("dead letters can be listed, redriven and purged", async () => {
   for (const task of tasks) await assert.rejects(task.result());
   await worker.stop();
   const filter = { queue: "dying" };
-  assert.deepEqual((await all(deadLetters.list(filter))).map(({ payload }) => payload).sort(), [1, 2, 3]);
+  assert.deepEqual((await Array.fromAsync(deadLetters.list(filter))).map(({ payload }) => payload).sort(), [1, 2, 3]);
   assert.deepEqual((await deadLetters.groups(filter)).groups.map(({ error, count }) => [error, count]), [["no paper", 3]]);
   assert.equal((await codeq.redrive(tasks[0]!.id, { payload: 9 })).payload, 9);
   assert.equal((await operations.wait((await deadLetters.redrive({ ids: [tasks[1]!.id] })).operationId)).changed, 1);
@@ -151,8 +150,7 @@ test("dead letters can be listed, redriven and purged", async () => {
 });
 
 test("a result has files, and reaches a webhook with a signature", async () => {
-  let called!: (call: { headers: IncomingHttpHeaders; body: string }) => void;
-  const call = new Promise<Parameters<typeof called>[0]>((resolve) => { called = resolve; });
+  const { promise: call, resolve: called } = Promise.withResolvers<{ headers: IncomingHttpHeaders; body: string }>();
   const receiver = await startFake(({ headers }, response, body) => {
     called({ headers, body });
     response.writeHead(410).end();
@@ -167,7 +165,7 @@ test("a result has files, and reaches a webhook with a signature", async () => {
   assert.throws(() => verifyWebhook(body, { secret, headers, toleranceMs: 0 }), /differs from this clock/);
   assert.deepEqual((await codeq.artifacts.list(task.id)).map(({ name, size }) => [name, size]), [["out/a.bin", 3]]);
   assert.deepEqual(await codeq.artifacts.download(task.id, "out/a.bin"), content);
-  await until("the delivery has failed", async () => (await all(codeq.webhooks.list({ queue: "files", state: "FAILED" }))).length);
+  await until("the delivery has failed", async () => (await Array.fromAsync(codeq.webhooks.list({ queue: "files", state: "FAILED" }))).length);
   assert.equal(await codeq.webhooks.redeliverMany({ queue: "files", finishedBefore: new Date(1000) }), 0);
   assert.equal(await codeq.webhooks.redeliverMany({ queue: "files", urlPrefix: receiver.url }), 1);
   assert.equal((await codeq.webhooks.redeliver(task.id)).taskId, task.id);
@@ -183,7 +181,7 @@ test("a queue is deleted once it is empty", async () => {
   await assert.rejects(codeq.queues.delete("drafts"), { code: "queue_not_empty" });
   await task.cancel();
   await codeq.queues.delete("drafts");
-  assert.deepEqual(await all(codeq.queues.list({ prefix: "drafts" })), []);
+  assert.deepEqual(await Array.fromAsync(codeq.queues.list({ prefix: "drafts" })), []);
 });
 
 test("a quota limits the tasks of a tenant", async () => {
@@ -212,7 +210,7 @@ test("events arrive as they happen", async () => {
   while (!(event = await Promise.race([first, sleep(50)]))) await codeq.create("watched", 1);
   assert.equal(event.value?.type, "task.created");
   await events.return();
-  await assert.rejects(all(codeq.events({ type: "no such type" })), { status: 400 });
+  await assert.rejects(Array.fromAsync(codeq.events({ type: "no such type" })), { status: 400 });
 });
 
 test("a stream continues after its last event", async () => {

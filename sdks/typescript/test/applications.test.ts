@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 
 import { Codeq, type Job, ReleaseError, requireResult } from "../src/index.js";
 import { TestServer } from "../src/testing.js";
-import { all, startFake } from "./server.js";
+import { startFake } from "./server.js";
 
 let server: TestServer;
 before(async () => { server = await TestServer.start(); });
@@ -27,9 +27,9 @@ test("a filter by queue is never ignored", async (t) => {
   const old = await startFake((_, response) => response.writeHead(200, { "content-type": "application/json" }).end(page));
   t.after(old.stop);
   await using codeq = new Codeq({ endpoints: old.url });
-  assert.equal((await all(codeq.batches.results("batch"))).length, 1);
-  await assert.rejects(all(codeq.batches.results("batch", { queue: "a" })), { code: "invalid_filter" });
-  await assert.rejects(all(codeq.batches.results("batch", { queue: [] })), { field: "queue" });
+  assert.equal((await Array.fromAsync(codeq.batches.results("batch"))).length, 1);
+  await assert.rejects(Array.fromAsync(codeq.batches.results("batch", { queue: "a" })), { code: "invalid_filter" });
+  await assert.rejects(Array.fromAsync(codeq.batches.results("batch", { queue: [] })), { field: "queue" });
 });
 
 test("a child batch has no result unless the list includes it", () => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { Codeq, type Job } from "../src/index.js";
-import { all, startServer } from "./server.js";
+import { startServer } from "./server.js";
 import { until } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
@@ -31,7 +31,7 @@ test("a full queue refuses the tasks of a batch", async () => {
     await assert.rejects(job.addTasks([task], refuse), full);
     await assert.rejects(job.addBatch([task], refuse), full);
   };
-  const [stored] = await all(codeq.batches.tasks(batchId));
+  const [stored] = await Array.fromAsync(codeq.batches.tasks(batchId));
   codeq.worker({ parent });
   await codeq.result(stored!.taskId!);
 });
@@ -40,7 +40,7 @@ test("a redrive keeps outcomes, skips full queues and can be forced", async () =
   await using codeq = await connect("forced");
   const dependent = { queue: "other", payload: 2, dependsOn: ["a"], ifFailed: "cancel" } as const;
   const { batchId } = await codeq.batches.create([{ queue: "forced", payload: 1, name: "a" }, dependent], { open: true, onRedrive: "keep" });
-  const id = (await all(codeq.batches.tasks(batchId)))[0]!.taskId!;
+  const id = (await Array.fromAsync(codeq.batches.tasks(batchId)))[0]!.taskId!;
   const counts = async () => (await codeq.batches.get(batchId)).counts;
   await codeq.cancel(id);
   await until("the dependent is cancelled", async () => (await counts()).cancelled === 2);

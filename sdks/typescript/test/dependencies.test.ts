@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { type BatchTask, Codeq, isolated, type Job, many, PermanentError, RetryError, type Worker } from "../src/index.js";
 import { FETCHED_BYTES_MAX } from "../src/worker/dependencies.js";
-import { all, startFake, startServer } from "./server.js";
+import { startFake, startServer } from "./server.js";
 import { until } from "./time.js";
 import { sizes } from "./workflow-handlers.js";
 
@@ -69,7 +69,7 @@ async function prepare(lengths: number[], ...tasks: Omit<BatchTask, "payload">[]
   const waiting = { payload: null, dependsOn: made.map(({ name }) => name), ifFailed: "run" as const };
   const { batchId } = await producer.batches.create([...made, ...tasks.map((task) => ({ ...task, ...waiting }))]);
   return until("the readers have started", async () => {
-    const ids = (await all(producer.batches.tasks(batchId))).slice(lengths.length).map(({ taskId }) => taskId ?? "");
+    const ids = (await Array.fromAsync(producer.batches.tasks(batchId))).slice(lengths.length).map(({ taskId }) => taskId ?? "");
     return !ids.includes("") && ids;
   });
 }

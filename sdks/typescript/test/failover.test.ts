@@ -73,8 +73,7 @@ test("a worker repeats claims, extensions and results with an unknown outcome at
   const claimed: number[] = [];
   const reported = new Set<string>();
   let hasLostExtension = false;
-  let extend!: (ids: string[]) => void;
-  const extended = new Promise<string[]>((resolve) => (extend = resolve));
+  const { promise: extended, resolve: extend } = Promise.withResolvers<string[]>();
   const endpoints = await serve(t, 3, (url, body, place) => {
     if (url.includes("/claim")) {
       if (claimed.length === 4) return undefined;

@@ -8,13 +8,13 @@ import { after, before, test } from "node:test";
 import { context, propagation, SpanStatusCode, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 
 import { instanceName } from "../src/identity.js";
 import { Codeq, type Item, type Job, many, PermanentError } from "../src/index.js";
 import { tracing } from "../src/opentelemetry.js";
 import { TestCodeq } from "../src/testing.js";
-import { all, startFake, startServer } from "./server.js";
+import { startFake, startServer } from "./server.js";
 import { timesOut } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
@@ -134,7 +134,7 @@ test("middleware runs around creations and handlers, and receives the outcomes",
 
 test("a handler continues the trace of its producer", async () => {
   const exporter = new InMemorySpanExporter();
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
   propagation.setGlobalPropagator(new W3CTraceContextPropagator());
   await using codeq = new Codeq({ endpoints: server.url }).use(tracing());
@@ -154,5 +154,5 @@ test("a handler continues the trace of its producer", async () => {
   assert.deepEqual([send?.name, result], ["send traced", { value: send?.spanContext().traceId }]);
   assert.notEqual(sendOf(good.id), sendOf(bad.id));
   assert.deepEqual(spans.filter(({ status }) => status.code === SpanStatusCode.ERROR).map(({ name }) => name), ["process traced"]);
-  assert.equal((await all(codeq.queues.workers("traced"))).length, 1);
+  assert.equal((await Array.fromAsync(codeq.queues.workers("traced"))).length, 1);
 });

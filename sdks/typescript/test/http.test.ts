@@ -1,5 +1,6 @@
 /** Connections, time limits and tokens. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -9,12 +10,14 @@ import { type AddressInfo, connect, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { promisify } from "node:util";
 
 import { Codeq } from "../src/index.js";
 import { Deadline } from "../src/time.js";
 import { VERSION } from "../src/version.js";
 import { selfSigned } from "./certificate.js";
 import { answerEmpty, startFake } from "./server.js";
+import { LONGEST_MS } from "./time.js";
 
 async function listen(server: Server): Promise<number> {
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
@@ -120,13 +123,38 @@ test("the client checks certificates, also through a proxy", async () => {
   await assert.rejects(misnamed.task("a"), /does not match/);
 });
 
+for (const [way, options, setUp] of [
+  ["--use-system-ca", ["--use-system-ca"], ""],
+  ["setDefaultCACertificates", [], 'tls.setDefaultCACertificates([fs.readFileSync(process.env.SSL_CERT_FILE, "utf8")]);'],
+] as const) {
+  // On these systems, the authorities of the system are not in a file.
+  const skip = setUp === "" && ["darwin", "win32"].includes(process.platform);
+  test(`the thread of a worker trusts the authorities of the application: ${way}`, { skip }, async (t) => {
+    const { cert, key } = selfSigned("localhost");
+    const folder = await mkdtemp(join(tmpdir(), "codeq-authority-"));
+    t.after(() => rm(folder, { recursive: true }));
+    const env = { ...process.env, SSL_CERT_FILE: join(folder, "ca.pem") };
+    await writeFile(env.SSL_CERT_FILE, cert);
+    const port = await listen(createSecureServer({ cert, key }, (_, response) => {
+      response.end('{"tasks":[{"id":"secure","command":"a","leaseToken":"1"}]}');
+    }));
+    const program = `${setUp}
+      import(${JSON.stringify(import.meta.resolve("../src/index.js"))}).then(({ Codeq }) => {
+        const end = (text) => { fs.writeSync(1, text); process.exit(); };
+        const codeq = new Codeq({ endpoints: "https://localhost:${port}" });
+        codeq.worker({ a: (_, { id }) => end(id) }, { onEvent: (event) => event.error && end(event.error.message) });
+      });`;
+    const { stdout, stderr } = await promisify(execFile)(process.execPath, [...options, "--eval", program], { env, timeout: LONGEST_MS });
+    assert.deepEqual([stdout, stderr], ["secure", ""]);
+  });
+}
+
 test("a worker continues with the new token of its file after the old one has expired", async () => {
   const folder = await mkdtemp(join(tmpdir(), "codeq-token-"));
   const tokenFile = join(folder, "token");
   assert.throws(() => new Codeq({ tokenFile }), { field: "tokenFile" });
   await writeFile(tokenFile, "old\n");
-  let renewed!: (authorization: unknown) => void;
-  const isRenewed = new Promise((resolve) => { renewed = resolve; });
+  const { promise: isRenewed, resolve: renewed } = Promise.withResolvers();
   let replaced: Promise<void> | undefined;
   const fake = await startFake(({ headers }, response) => {
     if (headers.authorization !== "Bearer old") {

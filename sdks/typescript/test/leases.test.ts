@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Codeq, type Job } from "../src/index.js";
 import { block } from "./handlers.js";
-import { all, answerEmpty, startFake, startServer } from "./server.js";
+import { answerEmpty, startFake, startServer } from "./server.js";
 import { assertTimely, IS_TIMED, LONGEST_MS, until } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
@@ -38,7 +38,7 @@ test("stops of a busy worker strand no task and cost no attempt", async () => {
   }
   const { inProgress, ready, completedTotal, dlq } = await codeq.queues.get("stops");
   assert.deepEqual([inProgress, dlq, completedTotal, ready], [0, 0, completed, created - completed]);
-  assert.deepEqual(await all(codeq.list({ queue: "stops", state: "READY", attempts: 1 })), []);
+  assert.deepEqual(await Array.fromAsync(codeq.list({ queue: "stops", state: "READY", attempts: 1 })), []);
 });
 
 test("a worker that stops returns the tasks of an answer that is under way", async () => {
@@ -102,7 +102,7 @@ test("a handler that blocks for longer than the lease loses no task, not even on
   const leaseMs = IS_TIMED ? 2_000 : 10_000;
   const worker = codeq.worker({ blocks }, { leaseMs });
   await (await codeq.create("blocks", leaseMs + 2_000, { maxAttempts: 1 })).result();
-  const tasks = await all(codeq.list({ queue: "blocks" }));
+  const tasks = await Array.fromAsync(codeq.list({ queue: "blocks" }));
   assert.deepEqual(await Promise.all(tasks.map((task) => task.result())), [{}, {}]);
   assert.equal((await worker.stop()).lost, 0);
 });

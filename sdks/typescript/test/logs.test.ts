@@ -6,7 +6,7 @@ import { Codeq, isolated, type Job } from "../src/index.js";
 import { BURST_LINES, ChildLog } from "../src/isolation/log.js";
 import { HEAD_BYTES, type Lines, LogBuffer, TAIL_BYTES } from "../src/logs.js";
 import { TestCodeq } from "../src/testing.js";
-import { all, startFake, startServer } from "./server.js";
+import { startFake, startServer } from "./server.js";
 import { LONGEST_MS } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
@@ -61,7 +61,7 @@ for (const mode of ["process", "thread"] as const) {
       assert.deepEqual(logs.map(({ instance, omittedBytes }) => [instance, omittedBytes > 0]), [[`logs-${mode}`, lines > 3]], what);
       assert.match(withoutTimes(logs[0]!.text), new RegExp(`^line 0\nline 1\n.*line ${lines - 1}\n$`, "s"));
       assert((await codeq.task(task.id)).hasLogs);
-      const ends = (await all(codeq.history(task.id))).filter(({ type }) => type === "dead");
+      const ends = (await Array.fromAsync(codeq.history(task.id))).filter(({ type }) => type === "dead");
       assert.deepEqual(ends.map(({ actor }) => actor?.instance), what === "return" ? [] : [`logs-${mode}`]);
     }
   });

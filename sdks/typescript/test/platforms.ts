@@ -35,7 +35,7 @@ test("the package from git has its licence and its types", async () => {
   for (const file of files) await access(join(cwd, "node_modules/codeq", file));
 });
 
-for (const [program, ...words] of [["node_modules/.bin/bun"], ["node", "--import", "tsx"]] as const) {
+for (const [program, ...words] of [["node_modules/.bin/bun"], ["node"], ["node", "--import", "tsx"]] as const) {
   test(`a worker runs plain and isolated handlers and exits: ${[program, ...words].join(" ")}`, async () => {
     const { stdout, stderr } = await run(program, ...words, "worker.ts");
     assert.deepEqual([stdout, stderr], ["plain 42\nprocess 42\nthread 42\n", ""]);

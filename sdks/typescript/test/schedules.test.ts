@@ -4,7 +4,7 @@ import { test } from "node:test";
 
 import { Codeq, type DeclaredSchedule } from "../src/index.js";
 import { TestServer } from "../src/testing.js";
-import { all, answerEmpty, startFake } from "./server.js";
+import { answerEmpty, startFake } from "./server.js";
 import { until } from "./time.js";
 
 const daily = (name: string): DeclaredSchedule => ({ queue: "digest", name, payload: 1, cron: "0 6 * * *" });
@@ -13,7 +13,7 @@ test("a new list replaces the schedules of its owner, and a superseded one chang
   await using server = await TestServer.start();
   const { schedules } = server.client;
   const names = async (): Promise<string> =>
-    (await all(schedules.list())).map(({ owner, name }) => [owner, name]).join();
+    (await Array.fromAsync(schedules.list())).map(({ owner, name }) => [owner, name]).join();
   assert.equal((await schedules.declare("shop", [daily("old")])).inEffect, true);
   server.client.worker({ digest: () => 1 }, { owner: "shop", schedules: [daily("new")], blockedMs: 0 });
   await until("the worker has declared its list", async () => (await names()) === "shop,new");

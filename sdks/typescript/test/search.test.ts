@@ -4,13 +4,13 @@ import { once } from "node:events";
 import { test } from "node:test";
 
 import { Codeq, type TaskFilter } from "../src/index.js";
-import { all, startFake, startServer } from "./server.js";
+import { startFake, startServer } from "./server.js";
 
 test("a filter has conditions on payloads, ids and processes", async (t) => {
   const server = await startServer();
   t.after(server.stop);
   await using codeq = new Codeq({ endpoints: server.url });
-  const found = async (filter: TaskFilter): Promise<string[]> => (await all(codeq.list(filter))).map(({ id }) => id);
+  const found = async (filter: TaskFilter): Promise<string[]> => (await Array.fromAsync(codeq.list(filter))).map(({ id }) => id);
   const first = await codeq.create("orders", { order: { id: 100015, paid: true, note: null }, to: "Ada: a&b" });
   const second = await codeq.create("orders", { order: { id: 100016, paid: false } });
   assert.deepEqual(await found({ payloadContains: "ADA: A&B" }), [first.id]);
@@ -23,7 +23,7 @@ test("a filter has conditions on payloads, ids and processes", async (t) => {
   await new Promise((started) => {
     codeq.worker({ orders: (_, { signal }) => { started(true); return once(signal, "abort"); } }, { instance: "search-1", graceMs: 0 });
   });
-  assert.deepEqual((await all(codeq.list({ instance: "search-1" }))).map(({ id, instance }) => [id, instance]), [[first.id, "search-1"]]);
+  assert.deepEqual((await Array.fromAsync(codeq.list({ instance: "search-1" }))).map(({ id, instance }) => [id, instance]), [[first.id, "search-1"]]);
   assert.deepEqual(await found({ instance: "search-2" }), []);
 });
 
@@ -37,9 +37,9 @@ test("lists follow partial pages without tasks, show their progress, and can be 
   await using codeq = new Codeq({ endpoints: fake.url });
   for (const owner of [codeq, codeq.deadLetters]) {
     const progress: number[] = [];
-    const tasks = await all(owner.list({ payloadContains: "ada" }, { onProgress: (scanned) => progress.push(scanned) }));
+    const tasks = await Array.fromAsync(owner.list({ payloadContains: "ada" }, { onProgress: (scanned) => progress.push(scanned) }));
     assert.deepEqual([tasks.map(({ id }) => id), progress], [["found"], [10, 20, 30]]);
     const stop = new AbortController();
-    await assert.rejects(all(owner.list({}, { signal: stop.signal, onProgress: () => { stop.abort(); } })), { name: "AbortError" });
+    await assert.rejects(Array.fromAsync(owner.list({}, { signal: stop.signal, onProgress: () => { stop.abort(); } })), { name: "AbortError" });
   }
 });

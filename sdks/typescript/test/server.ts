@@ -55,10 +55,3 @@ export async function startFake(
 export function answerEmpty(response: ServerResponse): void {
   setTimeout(() => response.writeHead(204).end(), 100);
 }
-
-/** Returns all items of a list. */
-export async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
-  const list: Item[] = [];
-  for await (const item of items) list.push(item);
-  return list;
-}

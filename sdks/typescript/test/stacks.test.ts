@@ -13,7 +13,7 @@ import { Attempt } from "../src/worker/attempt.js";
 import { Logs } from "../src/worker/logs.js";
 import { Reports } from "../src/worker/reports.js";
 import { act } from "./handlers.js";
-import { all, startFake, startServer } from "./server.js";
+import { startFake, startServer } from "./server.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 before(async () => { server = await startServer(); });
@@ -31,7 +31,7 @@ for (const mode of ["loop", "process", "thread", "memory"] as const) {
     await assert.rejects(run("throw"), { reason: "tray 2: RangeError: too thick", errorType: "PaperJam", errorStack: JAM });
     await assert.rejects(run("fail"), { errorType: "TypeError", errorStack: /no recipient[^]*\[cause\]: TypeError/ });
     await assert.rejects(run("refuse"), { reason: "no", errorType: "", errorStack: "" });
-    const [dead] = await all(codeq.list({ queue: mode, state: "DEAD" }));
+    const [dead] = await Array.fromAsync(codeq.list({ queue: mode, state: "DEAD" }));
     const { errorType, errorStack } = await codeq.task(dead!.id);
     assert.equal(errorType, "PaperJam");
     assert.match(errorStack, JAM);

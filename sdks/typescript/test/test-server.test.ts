@@ -6,7 +6,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { type BatchResult, Codeq, CodeqError, type CreateOptions, type Job, PermanentError, requireResult, RetryError } from "../src/index.js";
 import { TestCodeq, TestServer } from "../src/testing.js";
-import { all } from "./server.js";
 
 let server: TestServer;
 before(async () => { server = await TestServer.start(); });
@@ -93,7 +92,7 @@ const retried: Case = async (codeq, queue) => {
 const scheduled: Case = async ({ schedules }, queue) => {
   await schedules.set(queue, "a", 1, { cron: "0 6 * * *" });
   await schedules.declare(queue, []);
-  return (await all(schedules.list(queue))).length;
+  return (await Array.fromAsync(schedules.list(queue))).length;
 };
 
 /** Creates two further tasks while the first one runs, and returns the starts and ends of all handlers. */
@@ -121,7 +120,7 @@ const fannedIn: Case = async (codeq, queue) => {
     const handlers = {
       [plan]: (_: unknown, job: Job) => job.addTasks([10, 0].map((payload) => ({ queue: part, payload }))),
       [part]: (amount: number) => (amount > 0 ? { amount } : Promise.reject(new PermanentError("no amount"))),
-      [queue]: (_: unknown, job: Job) => all(job.batchResults({ queue: part })).then(resolve, reject),
+      [queue]: (_: unknown, job: Job) => Array.fromAsync(job.batchResults({ queue: part })).then(resolve, reject),
     };
     codeq.worker(handlers, { onEvent: () => undefined });
   }) as Promise<BatchResult[]>;

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Batch, type BatchFilter, type BatchTask, Codeq, type Handler, isolated, type Job, PermanentError, RetryError } from "../src/index.js";
 import { guarded } from "../src/missing-results.js";
 import { TestCodeq } from "../src/testing.js";
-import { all, startServer } from "./server.js";
+import { startServer } from "./server.js";
 import * as handlers from "./workflow-handlers.js";
 import { until } from "./time.js";
 
@@ -28,7 +28,7 @@ const ended = (codeq: Codeq, batch: Batch): Promise<Batch> => reach(codeq, batch
 
 /** Returns the result of each task of a batch, or its state if it has none. */
 async function outcomes(codeq: Codeq, { batchId }: Batch): Promise<unknown[]> {
-  const members = await all(codeq.batches.tasks(batchId));
+  const members = await Array.fromAsync(codeq.batches.tasks(batchId));
   return Promise.all(members.map(async ({ state, taskId }) => (taskId && state === "COMPLETED" ? await codeq.result(taskId) : state)));
 }
 
@@ -64,7 +64,7 @@ for (const mode of ["server", "test mode", "process", "thread"] as const) {
     const charged = { at: new Date(0).toISOString(), attempt: 1 };
     assert.deepEqual(root, { value: 200, charged, nothing: null, ran: [], refusal: "invalid_dependency", child: ["child", { depth: "1" }, true] });
     assert.deepEqual(sum, { value: 213 });
-    const results = await all(codeq.batches.results(batch.batchId));
+    const results = await Array.fromAsync(codeq.batches.results(batch.batchId));
     assert.deepEqual(results.map(({ number }) => number), [0, 2, 3, 4, 5]);
     const child = await codeq.batches.get(results[4]?.childBatchId ?? "");
     assert.deepEqual([child.parentId, child.called.map(({ when }) => when)], [batch.batchId, ["succeeded"]]);
@@ -113,7 +113,7 @@ for (const mode of ["server", "test mode"]) {
     const batch = await ended(codeq, created);
     const seen = { good: [{}, true], bad: ["FAILED", true], skipped: ["CANCELLED", false] };
     assert.deepEqual([batch.state, await outcomes(codeq, batch)], ["FAILED", [{}, "FAILED", "CANCELLED", seen, "WAITING", {}, "CANCELLED", "WAITING"]]);
-    const members = await all(codeq.batches.tasks(batch.batchId));
+    const members = await Array.fromAsync(codeq.batches.tasks(batch.batchId));
     assert.deepEqual([members[3]?.dependsOn, members[5]?.dependsOnAll], [[0, 1, 2], true]);
   });
 
@@ -175,17 +175,17 @@ test("a batch is repaired, and its missing results are errors", async () => {
   const readers = ["read", "apart"].map((queue) => ({ queue, payload: null, dependsOn: ["bad"], dependsOnAll: true }));
   const tasks = [{ queue: "repair", payload: "fail", name: "bad" }, { queue: "repair", payload: "nest" }, ...readers];
   const { batchId } = await ended(codeq, await codeq.batches.create(tasks));
-  const waiting = await all(codeq.listWaiting({ batchId }));
+  const waiting = await Array.fromAsync(codeq.listWaiting({ batchId }));
   assert.deepEqual(waiting.map((each) => each.waiting.dependsOn), [[`${batchId}.0`], [`${batchId}.0`]]);
   const { operationId } = await codeq.retryMany({ batchId, state: "FAILED" }, { savedState: "clear", dryRun: true });
   assert.equal((await codeq.operations.wait(operationId)).processed, 1);
   await ended(codeq, await codeq.batches.rerun(batchId, 0));
-  const [bad] = await all(codeq.batches.tasks(batchId));
+  const [bad] = await Array.fromAsync(codeq.batches.tasks(batchId));
   assert.deepEqual([bad?.reruns, bad?.error?.includes("no paper")], [1, true]);
   assert.equal((await codeq.batches.skip(batchId, "bad")).counts.skipped, 1);
   const code = "result_not_found";
   for (const { id } of waiting) assert.deepEqual(await codeq.result(id), { value: [code, code, { what: "nest" }, { what: "inner" }, code] });
-  const [skipped] = await all(codeq.batches.results(batchId));
+  const [skipped] = await Array.fromAsync(codeq.batches.results(batchId));
   assert.throws(() => skipped?.result, { code });
   assert.throws(() => guarded({ number: 0, resultOmitted: true, result: undefined }).result, /no longer keeps/);
 });
@@ -203,12 +203,12 @@ test("batches are listed and redriven", async () => {
   const failed = await ended(codeq, await codeq.batches.create(tasks, { name: "Nightly Import", labels }));
   const others: string[] = [];
   while (others.length < 120) others.push((await codeq.batches.create([], { name: `open ${others.length}`, labels, open: true })).batchId);
-  const ids = async (filter: BatchFilter): Promise<string[]> => (await all(codeq.batches.list(filter))).map(({ batchId }) => batchId);
+  const ids = async (filter: BatchFilter): Promise<string[]> => (await Array.fromAsync(codeq.batches.list(filter))).map(({ batchId }) => batchId);
   assert.deepEqual((await ids({ labels, state: "OPEN" })).sort(), others.toSorted());
   assert.deepEqual(await ids({ labels, state: ["FAILED", "CANCELLED"] }), [failed.batchId]);
   assert.deepEqual([await ids({ name: "open 7" }), await ids({ search: "LY imp" })], [[others[7]], [failed.batchId]]);
   const [child] = await ids({ parentId: failed.batchId });
-  const found = await all(codeq.list({ batchId: failed.batchId, state: "FAILED" }));
+  const found = await Array.fromAsync(codeq.list({ batchId: failed.batchId, state: "FAILED" }));
   assert.deepEqual(new Set(found.map(({ batchId }) => batchId)), new Set([failed.batchId, child]));
   const { operationId } = await codeq.batches.redrive(failed.batchId, { delayMs: 1, priority: 3 });
   assert.equal((await codeq.operations.wait(operationId)).changed, 2);
@@ -226,7 +226,7 @@ test("a long list is sent in parts, and continues after an error", async () => {
   }
   const options = { name: "long", idempotencyKey: "long" };
   await assert.rejects(codeq.batches.createInParts(tasks(15_000), options), /the source/);
-  const [begun] = await all(codeq.batches.list({ name: "long" }));
+  const [begun] = await Array.fromAsync(codeq.batches.list({ name: "long" }));
   assert(begun);
   assert.deepEqual([begun.state, begun.counts.active], ["OPEN", 10_000]);
   for (const list of [tasks(), tasks()]) {
@@ -234,7 +234,7 @@ test("a long list is sent in parts, and continues after an error", async () => {
     assert.deepEqual([batch.batchId, batch.state, batch.counts.active], [begun.batchId, "RUNNING", 20_001]);
   }
   await codeq.batches.cancel(begun.batchId);
-  const results = await all(codeq.batches.results(begun.batchId));
+  const results = await Array.fromAsync(codeq.batches.results(begun.batchId));
   assert.deepEqual([results.length, results.every(({ number }, place) => number === place)], [20_001, true]);
 });
 

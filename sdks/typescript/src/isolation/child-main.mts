@@ -42,18 +42,7 @@ function sendLast(message: FromChild): void {
   send(message);
 }
 
-/** If the process runs with tsx, registers it in this thread. On Node.js 20, tsx does so only in the main thread. */
-async function registerTsx(module: string): Promise<void> {
-  if (!/\.[cm]?tsx?$/.test(module) || !/\btsx\b/.test([...process.execArgv, process.env.NODE_OPTIONS].join())) return;
-  try {
-    for (const api of ["tsx/cjs/api", "tsx/esm/api"]) ((await import(api)) as { register(): void }).register();
-  } catch {
-    // The application does not have tsx as a dependency. The import shows whether it needs it.
-  }
-}
-
 async function load(module: string, name: string): Promise<Handler> {
-  if (parentPort) await registerTsx(module);
   const exported = (await import(module)) as Record<string, unknown> & { default?: Record<string, unknown> };
   // The exports of a CommonJS module are members of `default`.
   const found = [exported[name], exported.default?.[name]].find((value) => typeof value === "function");

@@ -22,7 +22,7 @@ export interface Listener {
 const PROGRAM = `${location.folder}/isolation/child-main.mjs`;
 /** The options of Node.js with which a process loads its modules, for example TypeScript. */
 const LOADER_OPTION = /^(-r|--require|--import|--loader|--experimental-loader|-C|--conditions)(=|$)/;
-const LOADER_FLAG = /^--(experimental-(strip|transform)-types|enable-source-maps|preserve-symlinks)$/;
+const LOADER_FLAG = /^--((no-)?(experimental-)?strip-types|enable-source-maps|preserve-symlinks)$/;
 
 export function startProcess(listener: Listener): Child {
   // A detached process leads a process group, which its own children join. Windows has no such groups.

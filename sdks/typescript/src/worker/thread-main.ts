@@ -1,5 +1,6 @@
 /** The program of the thread that claims tasks and keeps their leases. */
 import { writeSync } from "node:fs";
+import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { parentPort, workerData } from "node:worker_threads";
 
 import { Calls } from "../calls.js";
@@ -11,6 +12,10 @@ import type { Notice, Order, ThreadSettings } from "./thread.js";
 const settings = workerData as ThreadSettings;
 let token: string | undefined;
 let heardAt = performance.now();
+
+// Each thread has its own authorities. Equal lists stay untouched, because that of `--use-openssl-ca` is incomplete.
+const { authorities } = settings;
+if (authorities && authorities.join() !== getCACertificates().join()) setDefaultCACertificates(authorities);
 
 const calls = new Calls(settings.addresses.map((address) => new HttpEndpoint(address)), {
   get token() {

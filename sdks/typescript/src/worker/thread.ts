@@ -11,6 +11,8 @@ import { THREAD_PROGRAM } from "./thread-program.js";
 
 export interface ThreadSettings extends KeeperSettings {
   addresses: Address[];
+  /** The default certificate authorities of the application's thread, if an address uses them. */
+  authorities: string[] | undefined;
   /** That of the `Cluster`. */
   preferred: Int32Array;
   timeoutMs: number;

@@ -8,6 +8,7 @@
  */
 import { once, setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
+import { getCACertificates } from "node:tls";
 
 import { type Calls, post } from "../calls.js";
 import { checkNumber } from "../checks.js";
@@ -335,5 +336,7 @@ function keeperOf(calls: Calls, { leaseMs, blockedMs, instance, concurrency }: S
   }
   const { timeoutMs, token } = calls.settings;
   const client = { addresses, preferred: calls.preferred, timeoutMs, isTokenRenewed: typeof token === "function" };
-  return new ThreadKeeper(calls, { ...settings, ...client, blockedMs }, interrupt);
+  const usesAuthorities = addresses.some(({ url, tls }) => url.startsWith("https:") && tls?.ca === undefined);
+  const authorities = usesAuthorities ? getCACertificates() : undefined;
+  return new ThreadKeeper(calls, { ...settings, ...client, authorities, blockedMs }, interrupt);
 }
