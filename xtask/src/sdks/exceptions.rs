@@ -2,7 +2,8 @@
 //!
 //! A test that a change breaks belongs here only if it uses private names, expects a wrong result that the changelog
 //! lists as fixed, or contradicts a later release. Any other failure is a broken promise. A race in a test or in its
-//! servers is repaired here too, and so is a test that the SDK of the release fails on today's version of its language.
+//! servers is repaired here too, and so is a test that the SDK of the release fails on today's version of its language
+//! or of a test library.
 
 use std::path::Path;
 
@@ -45,6 +46,18 @@ const fn quoted_warning(release: &'static str) -> Exception {
 const fn reused_port(release: &'static str, changes: &'static [(&'static str, Change)]) -> Exception {
     let reason = "A new server opens the data of an earlier one, if it gets the same port.";
     Exception { release: Some(release), with_released_sdk: true, reason, changes }
+}
+
+const fn renamed_tracer(release: &'static str) -> Exception {
+    const FILE: &str = "sdks/typescript/test/handling.test.ts";
+    const CHANGES: &[(&str, Change)] = &[
+        (FILE, Replace("{ BasicTracerProvider,", "{ TracerProvider,")),
+        (FILE, Replace("@opentelemetry/sdk-trace-base", "@opentelemetry/sdk-trace")),
+        (FILE, Replace("new BasicTracerProvider(", "new TracerProvider(")),
+        (FILE, Replace("SimpleSpanProcessor(exporter)", "SimpleSpanProcessor({ exporter })")),
+    ];
+    let reason = "It sets up tracing with a package that OpenTelemetry 3 has replaced.";
+    Exception { release: Some(release), with_released_sdk: true, reason, changes: CHANGES }
 }
 
 const OWN_DATA: Change = Replace("data-{port}", "data-{port}-{os.urandom(8).hex()}");
@@ -119,6 +132,8 @@ const EXCEPTIONS: &[Exception] = &[
         ("sdks/python/tests/test_celery_parts.py", Replace("LONG_AGO, SEARCHES_MAX", "LONG_AGO\nSEARCHES_MAX = 4")),
         ("sdks/python/tests/test_celery_parts.py", Replace(r#"/tasks?"):"#, r#"/tasks?redirect"):"#)),
     ]),
+    renamed_tracer("0.5.0"),
+    renamed_tracer("0.4.0"),
     quoted_warning("0.5.0"),
     quoted_warning("0.4.0"),
     of("0.4.0", "They expect refusals that have broken programs of 0.3.0. Python refuses only if it is `strict`.", &[
