@@ -1,6 +1,6 @@
 module codeq/monitoring
 
-go 1.27
+go 1.27.0
 
 require (
 	github.com/prometheus/common v0.75.0

@@ -1,6 +1,6 @@
 module codeq/collector
 
-go 1.27
+go 1.27.0
 
 require (
 	github.com/open-telemetry/opentelemetry-collector-contrib/exporter/fileexporter v0.167.0
