@@ -17,7 +17,7 @@ pub(crate) const CLOCK_WITH_SLEEP: ClockId = ClockId::CLOCK_MONOTONIC;
 
 pub(crate) fn memory() -> Option<Memory> {
     let id = sysinfo::get_current_pid().ok()?;
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     system.refresh_processes_specifics(
         ProcessesToUpdate::Some(&[id]),
         false,
@@ -28,7 +28,7 @@ pub(crate) fn memory() -> Option<Memory> {
 }
 
 pub(crate) fn machine_memory() -> Option<u64> {
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
     Some(system.total_memory()).filter(|bytes| *bytes > 0)
 }
