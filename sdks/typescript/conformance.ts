@@ -248,5 +248,8 @@ async function reply(command: Command): Promise<void> {
   }
 }
 
-for await (const line of createInterface({ input: process.stdin })) void reply(JSON.parse(line) as Command);
+// readline also ends a line at these two separators, which a JSON string can contain.
+const escaped = (text: string): string => text.replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029");
+const input = process.stdin.setEncoding("utf8").map(escaped);
+for await (const line of createInterface({ input })) void reply(JSON.parse(line) as Command);
 process.exit(0);

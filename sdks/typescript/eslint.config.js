@@ -22,5 +22,7 @@ export default defineConfig(
       ],
     },
   },
+  // The types of Node.js declare `process` as an interface, although it is an instance of `EventEmitter`.
+  { files: ["test/**/*.ts"], rules: { "@typescript-eslint/no-unsafe-class-instance-assignment": "off" } },
   { files: ["**/*.js"], languageOptions: { globals: { console: "readonly", process: "readonly", URL: "readonly" } } },
 );

@@ -96,7 +96,7 @@ function run(program: string, flags: readonly string[]): Program {
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   return {
     write: (line) => child.stdin.write(`${line}\n`),
-    read: async () => (await lines.next()).value as string | undefined,
+    read: async () => (await lines.next()).value,
     end: async () => {
       child.stdin.end();
       await closed;

@@ -21,5 +21,5 @@ export function selfSigned(host: string): { cert: string; key: string } {
   const serial = der(0x02, Buffer.from([1]));
   const body = der(SEQUENCE, serial, ed25519, name, validity, name, publicKey.export({ type: "spki", format: "der" }));
   const certificate = der(SEQUENCE, body, ed25519, der(0x03, Buffer.from([0]), sign(null, body, privateKey)));
-  return { cert: new X509Certificate(certificate).toString(), key: privateKey.export({ type: "pkcs8", format: "pem" }).toString() };
+  return { cert: new X509Certificate(certificate).toString(), key: privateKey.export({ type: "pkcs8", format: "pem" }) };
 }

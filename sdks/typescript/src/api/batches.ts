@@ -292,6 +292,6 @@ function keyOf({ idempotencyKey }: Pick<AddOptions, "idempotencyKey">, part: num
   return idempotencyKey === undefined ? undefined : partKey("idempotencyKey", idempotencyKey, part);
 }
 
-function keyHeader(key: string = randomKey()): Record<string, string> {
+function keyHeader(key = randomKey()): Record<string, string> {
   return { "idempotency-key": key };
 }
