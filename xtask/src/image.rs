@@ -105,15 +105,7 @@ impl Rootfs {
         let codeq = self.place("/usr/local/bin/codeq")?;
         fs::write(&codeq, Binary::stripped(program)?.bytes)?;
         fs::set_permissions(&codeq, fs::Permissions::from_mode(0o755))?;
-        let libraries = libraries(program)?;
-        for library in &libraries {
-            self.copy(library, library)?;
-        }
-        let libc = libraries
-            .iter()
-            .find(|path| path.ends_with("libc.so.6"))
-            .context("the binary does not link to libc.so.6")?;
-        let folder = libc.parent().context("a library path has no parent folder")?;
+        let folder = self.copy_libraries(program)?;
         for service in NAME_SERVICES.map(|name| folder.join(name)).iter().filter(|path| path.exists()) {
             self.copy(service, service)?;
         }
@@ -141,28 +133,29 @@ impl Rootfs {
         fs::copy(from, self.place(to)?).with_context(|| format!("cannot copy {}", from.display()))?;
         Ok(())
     }
-}
 
-/// Returns the loader and the shared libraries of a binary, at the paths where it looks for them.
-///
-/// # Errors
-/// Fails if a library is missing.
-pub(crate) fn libraries(program: &Path) -> Result<Vec<PathBuf>> {
-    let listed = printed(Command::new("ldd").arg(program))?;
-    if let Some(line) = listed.lines().find(|line| line.contains("not found")) {
-        bail!("a shared library is missing: {}", line.trim());
+    /// Copies the loader and the shared libraries of a binary, and returns the folder of the libraries. It is that of
+    /// libc, because the root has no `ld.so.cache` with which the loader would find others, such as a compiler's.
+    pub(crate) fn copy_libraries(&self, program: &Path) -> Result<PathBuf> {
+        let listed = printed(Command::new("ldd").arg(program))?;
+        if let Some(line) = listed.lines().find(|line| line.contains("not found")) {
+            bail!("a shared library is missing: {}", line.trim());
+        }
+        let libraries = libraries_of(&listed);
+        let libc = libraries.iter().find(|(name, _)| *name == "libc.so.6");
+        let folder = libc.and_then(|(_, path)| path.parent()).context("the binary does not link to libc.so.6")?;
+        // The name of the loader is an absolute path, which `join` keeps.
+        libraries.iter().try_for_each(|(name, path)| self.copy(path, &folder.join(name)))?;
+        Ok(folder.into())
     }
-    Ok(paths_of(&listed))
 }
 
-/// Parses the output of `ldd`: `name => path (address)` for libraries, `path (address)` for the loader, and no path for
-/// what the kernel provides.
-fn paths_of(listed: &str) -> Vec<PathBuf> {
-    let path = |line: &str| {
-        let found = line.split_once("=>").map_or(line, |(_, path)| path);
-        found.split_whitespace().next().filter(|path| path.starts_with('/')).map(PathBuf::from)
-    };
-    listed.lines().filter_map(path).collect()
+/// Parses the output of `ldd` into names and paths: `name => path (address)` for libraries, `path (address)` for the
+/// loader, and no path for what the kernel provides.
+fn libraries_of(listed: &str) -> Vec<(&str, &Path)> {
+    let lines = listed.lines().map(|line| line.split_once("=>").unwrap_or((line, line)));
+    let words = lines.filter_map(|(name, path)| name.split_whitespace().next().zip(path.split_whitespace().next()));
+    words.map(|(name, path)| (name, Path::new(path))).filter(|(_, path)| path.is_absolute()).collect()
 }
 
 /// Tests the binary in the image, without a network and with a read-only root.
@@ -246,8 +239,9 @@ mod tests {
     fn libraries_are_found_in_what_ldd_prints() {
         let printed = "\tlinux-vdso.so.1 (0x00007f)\n\tlibc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x00007e)\n\
                        \t/lib64/ld-linux-x86-64.so.2 (0x00007d)\n";
-        let expected = ["/lib/x86_64-linux-gnu/libc.so.6", "/lib64/ld-linux-x86-64.so.2"].map(PathBuf::from);
-        assert_eq!(paths_of(printed), expected);
-        assert!(paths_of("\tstatically linked\n").is_empty());
+        let loader = "/lib64/ld-linux-x86-64.so.2";
+        let expected = [("libc.so.6", Path::new("/lib/x86_64-linux-gnu/libc.so.6")), (loader, Path::new(loader))];
+        assert_eq!(libraries_of(printed), expected);
+        assert!(libraries_of("\tstatically linked\n").is_empty());
     }
 }

@@ -19,7 +19,7 @@ use crate::dist::content::DOCUMENTS;
 use crate::dist::release::Release;
 use crate::dist::{licences, packages};
 use crate::docker::printed;
-use crate::image::libraries;
+use crate::image::Rootfs;
 use crate::programs::Folder;
 
 /// Programs that the scripts of the packages call.
@@ -166,7 +166,7 @@ impl Root {
             fs::write(root.path.join(path), text)?;
         }
         for program in programs {
-            root.copy(Path::new(program))?;
+            Rootfs(root.path.clone()).copy(Path::new(program), Path::new(program))?;
             root.copy_libraries(Path::new(program))?;
         }
         fs::create_dir_all(root.path.join("tmp"))?;
@@ -174,16 +174,8 @@ impl Root {
         Ok(root)
     }
 
-    /// Copies a file of this machine to the same path.
-    fn copy(&self, path: &Path) -> Result<()> {
-        let to = self.path.join(path.strip_prefix("/")?);
-        fs::create_dir_all(to.parent().context("a file has a parent folder")?)?;
-        fs::copy(path, to).with_context(|| format!("cannot copy {}", path.display()))?;
-        Ok(())
-    }
-
     fn copy_libraries(&self, program: &Path) -> Result<()> {
-        libraries(program)?.iter().try_for_each(|library| self.copy(library))
+        Rootfs(self.path.clone()).copy_libraries(program).map(drop)
     }
 
     /// Returns a command that runs a program in this root folder.

@@ -9,7 +9,7 @@ use anyhow::Result;
 use harness::printed;
 use serde_json::{Value, json};
 
-use crate::image::{Rootfs, libraries};
+use crate::image::Rootfs;
 use crate::kubernetes::shell::bash;
 use crate::programs::Folder;
 use crate::releases::LATEST;
@@ -34,7 +34,7 @@ pub(super) fn import(program: &Path) -> Result<()> {
             rootfs.copy(&tool.path()?, &Path::new("/bin").join(tool.program))?;
         }
         // Both need the loader, which `ldd` does not list for them.
-        libraries(program)?.iter().try_for_each(|library| rootfs.copy(library, library))
+        rootfs.copy_libraries(program).map(drop)
     })
 }
 
