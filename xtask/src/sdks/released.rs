@@ -176,8 +176,7 @@ pub(super) const PYTHON: Released = Released {
             ../venv/bin/pytest"#,
     },
     sdk: Pairing {
-        build: "../python/venv/bin/pip install --quiet --no-compile --no-build-isolation --target packages \
-            release/sdks/python",
+        build: "../python/venv/bin/pip install --quiet --no-compile --target packages release/sdks/python",
         subject: "env PYTHONPATH=packages python3 release/sdks/python/conformance.py",
         tests: r#"export PYTHONPATH=$PWD/packages CHECKOUT=$PWD/release; tools=$PWD/../python; cd release/sdks/python
             "$tools/venv/bin/pytest"
