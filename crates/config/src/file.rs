@@ -345,6 +345,12 @@ mod tests {
         assert_eq!(read(&path), Err(expected));
     }
 
+    /// Goal: a server still starts with a file that 0.5.0 has read, although YAML forbids these characters.
+    #[test]
+    fn a_comment_can_contain_control_characters() {
+        assert_eq!(parse_yaml("a: 1 # \u{1b}[0m \u{7f} \u{92}\n"), Ok(parse_yaml("a: 1\n").expect("it is valid")));
+    }
+
     #[test]
     fn what_cannot_be_read_is_named_with_its_line() {
         let line = |wrong: Result<Node, SyntaxError>| wrong.expect_err("it is refused");
