@@ -55,8 +55,8 @@ pub(super) struct Pin {
     interrupt: InterruptHandle,
     is_revoked: AtomicBool,
     start: Option<DiskUse>,
-    /// [`DiskUse::needed_since`] at the last commit.
-    needed: AtomicU64,
+    /// [`DiskUse::logs`] at the last commit.
+    logs: AtomicU64,
 }
 
 impl Pin {
@@ -71,7 +71,7 @@ impl Pin {
             connection: Mutex::new(Some(connection)),
             is_revoked: AtomicBool::new(false),
             start,
-            needed: AtomicU64::new(start.map_or(0, |start| start.logs)),
+            logs: AtomicU64::new(start.map_or(0, |start| start.logs)),
         }
     }
 
@@ -88,15 +88,17 @@ impl Pin {
 
     /// Fails if the pin is revoked.
     pub(super) fn check(&self) -> Result<(), StorageError> {
-        if self.is_revoked.load(Ordering::SeqCst) { Err(no_room(&self.path)) } else { Ok(()) }
+        if self.is_revoked.load(Ordering::SeqCst) { Err(no_room(&self.path, FILLED)) } else { Ok(()) }
     }
 
     /// Notes the disk after a commit. Returns whether it has room for the pin if the next commits are as large.
     fn has_room(&self, now: DiskUse) -> bool {
         let Some(start) = self.start else { return true };
-        let needed = now.needed_since(start);
-        let last_commit = needed.saturating_sub(self.needed.swap(needed, Ordering::Relaxed));
-        needed + COMMITS_AHEAD * last_commit <= start.free - start.free / FREE_PART
+        // Only what a commit adds to the logs will repeat, not what other programs write, such as the backup itself.
+        let last_commit = now.logs.saturating_sub(self.logs.swap(now.logs, Ordering::Relaxed));
+        let ahead = COMMITS_AHEAD * last_commit;
+        // These commits take their space twice: in the logs, and in the copy.
+        now.needed_since(start) + 2 * ahead <= start.free - start.free / FREE_PART
     }
 
     /// Ends the transaction now, or makes its current reader end it.
@@ -109,9 +111,15 @@ impl Pin {
     }
 }
 
+/// Why a pin is revoked.
+const FILLED: &str = "the disk has nearly filled during a transfer; free disk space, or reduce the load";
+
+/// Why no pin can begin.
+pub(super) const PAUSED: &str = "an earlier transfer has nearly filled the disk, and SQLite's log is not empty yet; \
+                                 close any program that reads this file, and try again";
+
 /// Returns the error of a transfer for which the disk has no room.
-pub(super) fn no_room(path: &Path) -> StorageError {
-    let text = "the changes during a transfer have nearly filled the disk; free disk space, or reduce the load";
+pub(super) fn no_room(path: &Path, text: &str) -> StorageError {
     StorageError::failed("copy", &path.display().to_string(), io::Error::new(io::ErrorKind::StorageFull, text))
 }
 
@@ -191,9 +199,10 @@ mod tests {
         };
         harness::eventually(harness::PATIENCE, revoke).expect("the transfer ends");
         let error = outgoing.read_at(2_000_000, &mut [0; 100]).expect_err("it is revoked");
-        assert!(error.to_string().contains("nearly filled the disk"), "{error}");
+        assert!(error.to_string().contains(FILLED), "{error}");
 
-        assert!(checkpoint.snapshots().pin().is_err(), "a retry would keep the log from being reused");
+        let refused = checkpoint.snapshots().pin().err().expect("a retry would keep the log from being reused");
+        assert!(refused.to_string().contains(PAUSED), "{refused}");
         checkpoint.reclaim(Mono(0), Millis(10_000)).expect("it is intact");
         assert_eq!(std::fs::metadata(install::log_of(&path)).expect("it exists").len(), 0);
         checkpoint.snapshots().take().expect("there is room");
@@ -207,11 +216,21 @@ mod tests {
         for commit in [1, 10, 70, 110] {
             let connection = Connection::open_in_memory().expect("it opens");
             let pin = Pin::new(connection, Path::new("."), SCHEMA, BTreeSet::new());
-            let pin = Pin { start: Some(start), needed: start.logs.into(), ..pin };
+            let pin = Pin { start: Some(start), logs: start.logs.into(), ..pin };
             let after = |gained| DiskUse { free: start.free - gained, logs: start.logs + gained };
             let revoked_at = (1..).map(|count| count * commit).find(|gained| !pin.has_room(after(*gained)));
             let needed = start.logs + 2 * (revoked_at.expect("the disk fills") + commit);
             assert!((750 - 2 * commit..=750).contains(&needed), "commits of {commit} need {needed}");
         }
+    }
+
+    /// Goal: a backup that is written to the same disk counts once, however much of it arrives between two commits.
+    #[test]
+    fn the_files_of_other_programs_count_once() {
+        let start = DiskUse { free: 1_000, logs: 0 };
+        let pin = Pin::new(Connection::open_in_memory().expect("it opens"), Path::new("."), SCHEMA, BTreeSet::new());
+        let pin = Pin { start: Some(start), logs: start.logs.into(), ..pin };
+        assert!(pin.has_room(DiskUse { free: 300, logs: 5 }));
+        assert!(!pin.has_room(DiskUse { free: 250, logs: 10 }));
     }
 }

@@ -19,7 +19,7 @@ use crate::checkpoint::sqlite::indexes::unindexed;
 use crate::checkpoint::sqlite::lookup::FileRows;
 use crate::checkpoint::sqlite::names::existing;
 use crate::checkpoint::sqlite::open::{NEVER_POISONED, error, open_read_only};
-use crate::checkpoint::sqlite::pin::{Pin, Pins, no_room};
+use crate::checkpoint::sqlite::pin::{PAUSED, Pin, Pins, no_room};
 use crate::checkpoint::sqlite::rows::Rows;
 use crate::checkpoint::sqlite::scrub;
 use crate::checkpoint::sqlite::staged::{StagedFile, Temporary};
@@ -36,7 +36,7 @@ pub(super) struct SqliteSnapshots {
 impl Snapshots for SqliteSnapshots {
     fn pin(&self) -> Result<Box<dyn Pinned>, StorageError> {
         if self.pins.is_paused() {
-            return Err(no_room(&self.path));
+            return Err(no_room(&self.path, PAUSED));
         }
         // Once the transaction has read, the connection has opened all its files, and keeps them if they are replaced.
         let _not_replaced = self.replacing.lock().expect(NEVER_POISONED);
