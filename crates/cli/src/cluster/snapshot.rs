@@ -12,7 +12,7 @@ use server::{StorageError, offline};
 
 use crate::cluster::checkpoint::trigger;
 use crate::cluster::snapshot_stream::SnapshotStream;
-use crate::exit::{CHECK_FAILED, failed, usage_error};
+use crate::exit::{CHECK_FAILED, OUTCOME_UNKNOWN, failed, usage_error};
 use crate::interrupt::Notice;
 use crate::local::environment::Settings;
 use crate::local::new_cluster::{next_steps, now};
@@ -124,7 +124,14 @@ fn download(args: &SaveArgs, to: &mut dyn Write) -> Result<(), ExitCode> {
     match endpoint.download(path, to, time_for(stored_bytes(endpoint).unwrap_or(0))) {
         Ok(response) if response.status == 200 => Ok(()),
         Ok(response) => Err(report_refusal(&response)),
-        Err(error) => Err(report_failure(&error)),
+        Err(error) => {
+            let status = report_failure(&error);
+            // After the start of the response, the server can only close the connection.
+            if status == ExitCode::from(OUTCOME_UNKNOWN) {
+                output::note("hint: if the server has aborted the backup, its log says why; check its free disk space");
+            }
+            Err(status)
+        }
     }
 }
 
