@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import json
+import types
 import uuid
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, Never, TypedDict
 
 import pytest
+import typing_extensions
 from pydantic import BaseModel
 
 from codeq.convert import Mismatch, Parameters, as_result, dump, load
@@ -56,6 +58,16 @@ class Model(BaseModel):
 )
 def test_values_come_back(hint: Any, value: object) -> None:
     assert load(hint, json.loads(dump(value))) == value
+
+
+def test_a_typed_dict_keeps_only_the_extra_items_that_it_declares() -> None:
+    typed_dict: Any = typing_extensions.TypedDict
+    holidays = typed_dict("holidays", {"country": str}, extra_items=date)
+    members = {"country": "AT", "easter": "2030-04-21"}
+    for hint in (holidays, types.new_class("Inherited", (holidays,))):
+        assert load(hint, members) == {"country": "AT", "easter": date(2030, 4, 21)}
+    for options in ({}, {"closed": True}, {"extra_items": Never}):
+        assert load(typed_dict("Country", {"country": str}, **options), members) == {"country": "AT"}
 
 
 @pytest.mark.parametrize(

@@ -110,7 +110,7 @@ def load(hint: Any, value: Any, place: str = "value") -> Any:
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
     if isinstance(hint, typing.NewType):
         return load(hint.__supertype__, value, place)
-    if origin in (typing.Annotated, typing.Required, typing.NotRequired):
+    if origin in (typing.Annotated, typing.Required, typing.NotRequired, typing.ReadOnly):
         return load(arguments[0], value, place)
     if origin is typing.Union:
         return _load_union(arguments, value, place)
@@ -167,7 +167,10 @@ def _load_class(kind: type, hint: Any, arguments: tuple[Any, ...], value: Any, p
     if _is_typed_dict(kind):
         # With postponed annotations, the class does not know which of its keys are `NotRequired`.
         optional = {name for name, each in _hints(kind).items() if typing.get_origin(each) is typing.NotRequired}
-        return load_members(_hints(kind), vars(kind)["__required_keys__"] - optional, value, place)
+        hints = _hints(kind)
+        if isinstance(value, dict) and (extra := _extra_items(kind)) is not None:
+            hints = {**hints, **{name: extra for name in value if name not in hints}}
+        return load_members(hints, vars(kind)["__required_keys__"] - optional, value, place)
     if issubclass(kind, (enum.Enum, PurePath)) or kind in (uuid.UUID, Decimal):
         return _parsed(kind, value, place)
     if kind is timedelta:
@@ -251,6 +254,17 @@ def _hints(kind: type) -> dict[str, Any]:
 def _is_typed_dict(kind: Any) -> bool:
     """Unlike `typing.is_typeddict`, also recognizes the class of `typing_extensions`."""
     return isinstance(kind, type) and issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+
+
+@functools.cache
+def _extra_items(kind: type) -> Any:
+    """Returns the hint of the members that a `TypedDict` allows beside its keys, or `None`. A subclass inherits it."""
+    extra = getattr(kind, "__extra_items__", None)
+    # `typing` and `typing_extensions` each have such a sentinel.
+    if extra is not None and not repr(extra).endswith("NoExtraItems"):
+        return None if extra is typing.Never else extra
+    bases = (typing.get_origin(base) or base for base in getattr(kind, "__orig_bases__", ()))
+    return next((found for base in bases if _is_typed_dict(base) and (found := _extra_items(base)) is not None), None)
 
 
 def _checked(value: Any, kind: type, name: str, place: str) -> Any:
