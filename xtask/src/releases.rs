@@ -55,19 +55,21 @@ pub(crate) fn released_cargo(release: &Release, folder: &Path) -> Result<Command
     let mut command = cargo();
     command.current_dir(&sources).env("CARGO_TARGET_DIR", folder);
     command.envs([("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_INCREMENTAL", "0")]);
+    let manifest = sources.join("Cargo.toml");
+    // A newer compiler finds more of what a release denies.
+    let mut released = read_to_string(&manifest)?.replace("= \"deny\"", "= \"warn\"");
     if release.version == LATEST.version {
-        let manifest = sources.join("Cargo.toml");
-        let (mut released, current) = (read_to_string(&manifest)?, read_to_string(root().join("Cargo.toml"))?);
+        let current = read_to_string(root().join("Cargo.toml"))?;
         for header in SHARED {
             released = format!("{}\n{}\n", released.replace(table(&released, header), ""), table(&current, header));
         }
-        std::fs::write(manifest, released)?;
         command.args(["--config", "profile.dev.package.queue.opt-level=0"]);
         // Only intermediate files go there, each with a hash in its name.
         command.env("CARGO_BUILD_BUILD_DIR", target());
         // The wrapper is part of the hashes of the release's own crates, so they differ from this tree's.
         command.env("RUSTC_WORKSPACE_WRAPPER", "/usr/bin/env");
     }
+    std::fs::write(manifest, released)?;
     Ok(command)
 }
 
