@@ -32,7 +32,7 @@ fn kept_or_built(release: &Release, program: PathBuf, profile: &str, options: &[
     if program.exists() {
         return Ok(program);
     }
-    println!("building version {version} from commit {commit}");
+    eprintln!("building version {version} from commit {commit}");
     let folder = Folder::new(&format!("release-{commit}"))?;
     let status =
         released_cargo(release, &folder.0)?.args(["build", "--quiet", "--bin", "codeq"]).args(options).status();

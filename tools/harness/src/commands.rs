@@ -31,7 +31,7 @@ pub fn ended(command: &mut Command) -> Result<Output> {
 ///
 /// # Errors
 /// Fails if a program is missing and `apt-get` cannot install it, or installs a version that is too old.
-#[expect(clippy::print_stdout, reason = "the user must learn what is installed on the machine")]
+#[expect(clippy::print_stderr, reason = "the user must learn what is installed on the machine")]
 pub fn install(needs: &[(&str, &str)]) -> Result<()> {
     // Checks that run side by side take turns.
     let turn = std::fs::File::create(target().join("install.lock"))?;
@@ -41,7 +41,7 @@ pub fn install(needs: &[(&str, &str)]) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
-    println!("installing {}", missing.join(" "));
+    eprintln!("installing {}", missing.join(" "));
     for arguments in [&["update"][..], &[&["install", "--yes", "--no-install-recommends"][..], &missing].concat()] {
         let mut command = Command::new("apt-get");
         command.arg("--quiet=2").args(arguments).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null());

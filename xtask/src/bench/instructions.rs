@@ -71,7 +71,9 @@ pub(super) fn instructions(bench: &Bench, earlier: &Path) -> Result<String> {
         "### Instructions\n\n\
          The server's instructions for a cycle, up to its last checkpoint, counted by Callgrind. One client sends one \
          request at a time.\n\n\
-         | load | last release | this version | ratio |\n|---|--:|--:|--:|\n{rows}"
+         | load | last release | this version | ratio |\n|---|--:|--:|--:|\n{rows}\n\
+         The row with idempotency keys counts SHA-256 without the processor's instructions for it, which Callgrind \
+         hides."
     ))
 }
 

@@ -27,9 +27,9 @@ pub(super) struct Sizes {
     /// to 250,000, and takes 140,000 for tasks with keys.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) tasks: Option<u64>,
-    /// Number of nodes for `drain` (default: 1) and `other-queue` (3).
-    #[arg(long)]
-    nodes: Option<usize>,
+    /// Number of nodes for `drain` and `other-queue`.
+    #[arg(long, default_value_t = NODES)]
+    nodes: usize,
     /// Number of rounds for `drain` and `other-queue`.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
@@ -46,7 +46,7 @@ enum Source {
 
 /// Drains the same number of saved tasks from memory and from disk, in alternating runs.
 pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
-    let count = sizes.nodes.unwrap_or(1);
+    let count = sizes.nodes;
     let rate = |source: Source, tasks: u64, keys: Keys| -> Result<f64> {
         let mut nodes = Nodes::new(&bench.codeq, "bench-drain", count, AMPLE_BYTES)?;
         // Otherwise only the restarted nodes would check all their rows during the drain.
@@ -95,7 +95,7 @@ pub(super) fn drain(bench: &Bench, sizes: &Sizes) -> Result<String> {
 
 /// Measures the requests of other queues beside a long queue and beside a short one, in alternating runs.
 pub(super) fn other_queue(bench: &Bench, sizes: &Sizes) -> Result<String> {
-    let (tasks, count, rate) = (sizes.tasks.unwrap_or(TASKS), sizes.nodes.unwrap_or(NODES), sizes.rate);
+    let (tasks, count, rate) = (sizes.tasks.unwrap_or(TASKS), sizes.nodes, sizes.rate);
     let start = |name: &str| -> Result<(Nodes, Queue)> {
         let mut nodes = Nodes::new(&bench.codeq, name, count, MEMORY_BYTES)?;
         nodes.start()?;
