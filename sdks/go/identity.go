@@ -9,7 +9,7 @@ import (
 )
 
 // Version is the version of this module.
-const Version = "0.6.0"
+const Version = "0.7.0"
 
 const (
 	userAgent = "codeq-go/" + Version

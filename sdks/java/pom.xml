@@ -4,7 +4,7 @@
 
   <groupId>codeq</groupId>
   <artifactId>codeq</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
   <name>codeq</name>
   <description>Producers, workers and results for codeq, a task queue server</description>
   <licenses>

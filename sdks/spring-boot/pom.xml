@@ -4,7 +4,7 @@
 
   <groupId>codeq</groupId>
   <artifactId>codeq-spring-boot-starter</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
   <name>codeq-spring-boot-starter</name>
   <description>Handlers, schedules, health and metrics of codeq for Spring Boot</description>
   <licenses>
@@ -35,7 +35,7 @@
     <dependency>
       <groupId>codeq</groupId>
       <artifactId>codeq</artifactId>
-      <version>0.6.0</version>
+      <version>0.7.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

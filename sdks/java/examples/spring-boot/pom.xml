@@ -11,7 +11,7 @@
 
   <groupId>codeq.examples</groupId>
   <artifactId>spring-boot</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
 
   <properties>
     <java.version>25</java.version>
@@ -21,7 +21,7 @@
     <dependency>
       <groupId>codeq</groupId>
       <artifactId>codeq-spring-boot-starter</artifactId>
-      <version>0.6.0</version>
+      <version>0.7.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

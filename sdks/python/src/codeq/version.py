@@ -2,5 +2,5 @@
 
 import platform
 
-VERSION = "0.6.0"
+VERSION = "0.7.0"
 USER_AGENT = f"codeq-python/{VERSION} python/{platform.python_version()}"

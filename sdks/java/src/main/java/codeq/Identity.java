@@ -9,7 +9,7 @@ import java.util.HexFormat;
 
 /** The names by which a server knows this library and this process. */
 final class Identity {
-    static final String VERSION = "0.6.0";
+    static final String VERSION = "0.7.0";
     static final String AGENT = "codeq-java/" + VERSION;
     /** The longest names of an instance and a host that a server accepts. */
     private static final int INSTANCE_LENGTH = 64;
