@@ -42,9 +42,13 @@ export interface Call extends Pick<Exchange, "path" | "body" | "headers" | "sign
   isDownload?: boolean;
   /** Prevents further attempts. One that is in progress still gets its answer. */
   withdrawal?: AbortSignal | undefined;
+  /** What the `token` function has already returned to the caller. Only later attempts ask the function. */
+  token?: string | undefined;
+  /** Whether the call acts for several callers. All attempts then have `token`, because only each caller can renew it. */
+  isShared?: boolean;
 }
 
-type PostOptions = Partial<Omit<Call, "method" | "path" | "body" | "signal" | "isDownload">>;
+type PostOptions = Partial<Omit<Call, "method" | "path" | "body" | "signal" | "isDownload" | "token" | "isShared">>;
 
 /** The answer to a call. */
 export interface Called<Body> {
@@ -111,7 +115,7 @@ export class Calls {
     /** The latest refusal by a server that could not accept the call. */
     let said: Problem | undefined;
     for (let tries = 1; ; tries += 1) {
-      const tried = await this.#attemptAtPreferred<Body>(call, end);
+      const tried = await this.#attemptAtPreferred<Body>(call, end, tries === 1 || call.isShared ? call.token : undefined);
       if ("answer" in tried) {
         this.#isOutage = false;
         return { body: tried.body, answer: tried.answer, isReplayed: tried.answer.isReplayed && !isMaybeDone, isMaybeDone };
@@ -154,6 +158,15 @@ export class Calls {
     return current === "" ? undefined : checkToken(current.trim());
   }
 
+  /** Returns the `token` of a call that begins now, or the error of that call. Without a token, the text is empty. */
+  async callerToken(): Promise<string | CodeqError> {
+    try {
+      return (await this.token(this.#answerMs({}, performance.now() + this.settings.retryMs))) ?? "";
+    } catch (error) {
+      return unanswered(withoutToken(error), false);
+    }
+  }
+
   /** Parses the body of a successful answer, and passes on its warnings. */
   read(text: string): unknown {
     const body = parse(text, this.settings.hasBigints) as { warnings?: Warning[] } | null;
@@ -172,7 +185,7 @@ export class Calls {
   }
 
   /** Returns the time limit of the next attempt. A call without time for repetitions has one whole attempt. */
-  #answerMs(call: Call, end: number): number {
+  #answerMs(call: Partial<Call>, end: number): number {
     const { waitMs = 0, timeoutMs = Infinity, retryMs = this.settings.retryMs } = call;
     const whole = Math.min(timeoutMs, this.settings.timeoutMs) + waitMs;
     if (call.isPatient || retryMs === 0) return whole;
@@ -193,7 +206,7 @@ export class Calls {
   #isRepeated(miss: Miss, call: Call, tries: number): boolean {
     if (this.isClosed || call.withdrawal?.aborted) return false;
     if (call.endsWithoutCapacity && miss.kind === "refused" && lacksCapacity(miss.problem)) return false;
-    if (isUnauthorized(miss) && typeof this.settings.token === "function") {
+    if (isUnauthorized(miss) && typeof this.settings.token === "function" && !call.isShared) {
       // The source may have a new token by now.
       if (tries === 1 || call.isPatient || (miss.kind === "refused" && miss.problem.code === "token_expired")) return true;
     }
@@ -201,26 +214,26 @@ export class Calls {
     return isRepeated(miss, call.isIdempotent);
   }
 
-  async #attemptAtPreferred<Body>(call: Call, end: number): Promise<Tried<Body>> {
+  async #attemptAtPreferred<Body>(call: Call, end: number, token: string | undefined): Promise<Tried<Body>> {
     const { nodes } = this;
     const signal = call.withdrawal ?? call.signal;
     const unreachable = nodes.needsProbe && (await nodes.probe(this.#answerMs(call, end), signal));
     signal?.throwIfAborted();
     if (unreachable) return unreachable;
     const { place } = nodes;
-    const tried = await this.#attempt<Body>(this.endpoints[place]!, call, this.#answerMs(call, end));
+    const tried = await this.#attempt<Body>(this.endpoints[place]!, call, this.#answerMs(call, end), token);
     if ("answer" in tried || isAboutAll(tried)) nodes.answered(place);
     else if (!this.isClosed) nodes.failed(place);
     return tried;
   }
 
-  async #attempt<Body>(endpoint: Endpoint, call: Call, timeoutMs: number): Promise<Tried<Body>> {
+  async #attempt<Body>(endpoint: Endpoint, call: Call, timeoutMs: number, given: string | undefined): Promise<Tried<Body>> {
     const { method, path, body, headers, signal, withdrawal } = call;
-    let token = this.settings.token;
+    let token = given ?? this.settings.token;
     try {
       if (typeof token === "function") token = await this.token(timeoutMs);
     } catch (error) {
-      return { kind: "not-sent", why: `there is no token: ${describe(error)}`, isLasting: true };
+      return withoutToken(error);
     }
     let answer: Answer;
     try {
@@ -266,6 +279,10 @@ export function unanswered(last: Exclude<Miss, { kind: "refused" }>, isMaybeDone
   }
   if (last.kind === "not-sent" && last.proxyStatus !== undefined) return new CodeqError("unexpected_response", last.why);
   return new CodeqError("unavailable", `no server answers: ${last.why}`);
+}
+
+function withoutToken(error: unknown): Miss & { kind: "not-sent" } {
+  return { kind: "not-sent", why: `there is no token: ${describe(error)}`, isLasting: true };
 }
 
 function problemOf(text: string): Partial<Problem> | null {

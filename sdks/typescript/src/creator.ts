@@ -1,7 +1,8 @@
 /** Sends new tasks to the server, and repeats those that it could not accept. */
+import { AsyncResource } from "node:async_hooks";
 import { setImmediate } from "node:timers";
 
-import { type Calls, post, unanswered } from "./calls.js";
+import { type Called, type Calls, post, unanswered } from "./calls.js";
 import { clusterOf } from "./cluster.js";
 import { batchLength, type Draft, MINIMAL_ANSWER, traceHeaders } from "./creation.js";
 import { CodeqError, type Problem } from "./errors.js";
@@ -14,9 +15,17 @@ import type { Warning } from "./warnings.js";
 /** The outcome for one task. */
 export type Creation = { task: TaskRecord; isReplayed: boolean } | { error: CodeqError };
 
+/** The caller of a deferred creation. Its context can select the result of the `token` function, and so the tenant. */
+interface Caller {
+  readonly token: string;
+  readonly context: AsyncResource;
+}
+
 /** A task whose first request is due or has been sent. */
 interface Pending {
   readonly draft: Draft;
+  /** Absent if the token is fixed, or if the task is sent in the context of its caller. */
+  readonly caller: Caller | undefined;
   key: SessionKey | undefined;
   /** Number of keys that it had before. */
   renewals: number;
@@ -35,6 +44,7 @@ interface Deferred {
 
 /** The call that creates one task. */
 interface Queued extends Draft {
+  readonly caller: Caller | undefined;
   readonly done: Pending["done"];
 }
 
@@ -52,7 +62,7 @@ export class Creator {
   readonly #isSharing: boolean;
   readonly #sessions: Sessions;
   /** The tasks of this turn of the event loop. */
-  #queued: Queued[] = [];
+  readonly #queued: Queued[] = [];
   /** Number of tasks that have begun and not ended. */
   #open = 0;
 
@@ -63,20 +73,23 @@ export class Creator {
     this.#sessions = clusterOf(calls.endpoints).sessions;
   }
 
-  /** Creates one task. The tasks of one turn of the event loop share requests, unless they have a time limit of their own. */
+  /**
+   * Creates one task. The tasks of one turn of the event loop share requests if they have the same token, and no time limit of
+   * their own.
+   */
   create(draft: Draft, retryMs?: number): Promise<Creation> {
     return new Promise((done) => {
       if (retryMs !== undefined || !this.#isSharing) {
         void this.#sendOne(this.#begin(draft, done), retryMs);
-        return;
+      } else if (typeof this.#calls.settings.token === "function") {
+        const context = new AsyncResource("CodeqCreate");
+        void this.#calls.callerToken().then((token) => {
+          if (typeof token === "string") this.#queue(draft, done, { token, context });
+          else done({ error: token });
+        });
+      } else {
+        this.#queue(draft, done);
       }
-      const { json, payloadJson, sessionField, trace } = draft;
-      this.#queued.push({ json, payloadJson, sessionField, trace, done });
-      if (this.#queued.length > 1) return;
-      // A busy producer also gathers the tasks of other callbacks. For a single task, that wait only costs time.
-      // A promise also runs under the fake timers of Jest, which stop `process.nextTick` and `queueMicrotask`.
-      if (this.#open > 0) setImmediate(this.#sendQueued);
-      else void Promise.resolve().then(this.#sendQueued);
     });
   }
 
@@ -104,25 +117,31 @@ export class Creator {
     return creations;
   }
 
+  #queue({ json, payloadJson, sessionField, trace }: Draft, done: Pending["done"], caller?: Caller): void {
+    this.#queued.push({ json, payloadJson, sessionField, trace, caller, done });
+    if (this.#queued.length > 1) return;
+    // A busy producer also gathers the tasks of other callbacks. For a single task, that wait only costs time.
+    // A promise also runs under the fake timers of Jest, which stop `process.nextTick` and `queueMicrotask`.
+    if (this.#open > 0) setImmediate(this.#sendQueued);
+    else void Promise.resolve().then(this.#sendQueued);
+  }
+
   readonly #sendQueued = (): void => {
-    const queued = this.#queued;
-    this.#queued = [];
-    if (queued.length === 1) {
-      void this.#sendOne(this.#begin(queued[0]!, queued[0]!.done));
-      return;
-    }
-    for (let start = 0; start < queued.length; ) {
-      const batch = queued.slice(start, start + batchLength(queued, start)).map((task) => this.#begin(task, task.done));
-      for (const pending of batch) pending.isShared = true;
-      void (batch.length === 1 ? this.#sendOne(batch[0]!) : this.#sendAll(batch));
-      start += batch.length;
+    for (const queued of Map.groupBy(this.#queued.splice(0), ({ caller }) => caller?.token).values()) {
+      for (let start = 0; start < queued.length; ) {
+        const length = queued.length === 1 ? 1 : batchLength(queued, start);
+        const batch = queued.slice(start, start + length).map((task) => this.#begin(task, task.done, task.caller));
+        for (const pending of batch) pending.isShared = true;
+        void (length === 1 ? this.#sendOne(batch[0]!) : this.#sendAll(batch));
+        start += length;
+      }
     }
   };
 
   /** Gives a task its key. */
-  #begin(draft: Draft, done: Pending["done"]): Pending {
+  #begin(draft: Draft, done: Pending["done"], caller?: Caller): Pending {
     this.#open += 1;
-    return { draft, key: draft.sessionField && this.#sessions.key(), renewals: 0, isMaybeDone: false, done };
+    return { draft, caller, key: draft.sessionField && this.#sessions.key(), renewals: 0, isMaybeDone: false, done };
   }
 
   /** Ends a task with its error, or returns true if it has got the key of a new session and must be sent again. */
@@ -154,10 +173,15 @@ export class Creator {
   async #sendOne(pending: Pending, retryMs?: number): Promise<void> {
     try {
       const call = post("/v1/codeq/tasks", keyedJson(pending), { headers: headersOf(pending), retryMs });
-      const { body, isReplayed } = await this.#calls.call<TaskRecord>(call);
-      this.#end(pending, { task: body, isReplayed });
-    } catch (error) {
-      if (this.#renewOrFail(pending, CodeqError.from(error))) await this.#sendOne(pending, retryMs);
+      const { caller } = pending;
+      call.token = caller?.token;
+      const send = (): Promise<Called<TaskRecord>> => this.#calls.call(call);
+      const { body, isReplayed } = await (caller ? caller.context.runInAsyncScope(send) : send());
+      this.#end(pending, { task: body, isReplayed: isReplayed && !pending.isMaybeDone });
+    } catch (thrown) {
+      const error = CodeqError.from(thrown);
+      const ofAll = pending.isMaybeDone ? CodeqError.of(error.toProblem(), false) : error;
+      if (this.#renewOrFail(pending, ofAll)) await this.#sendOne(pending, retryMs);
     }
   }
 
@@ -180,10 +204,13 @@ export class Creator {
 
   /** Sends one request. Splits it if the server accepts only smaller ones, or refuses it because of one task. */
   async #request(batch: readonly Pending[], retryMs: number | undefined, deferred: Deferred[]): Promise<CodeqError | undefined> {
+    const { caller } = batch[0]!;
     let items: readonly Item[];
     try {
       const body = `{"tasks":[${batch.map(keyedJson).join(",")}]}`;
       const call = post("/v1/codeq/tasks/batch", body, { headers: headersOf(batch[0]!), retryMs });
+      call.token = caller?.token;
+      call.isShared = caller !== undefined;
       const called = await this.#calls.call<{ results: Item[]; warnings?: Warning[] }>(call);
       for (const pending of batch) pending.isMaybeDone ||= called.isMaybeDone;
       items = called.body.results;
@@ -191,6 +218,10 @@ export class Creator {
     } catch (thrown) {
       const error = CodeqError.from(thrown);
       for (const pending of batch) pending.isMaybeDone ||= !error.definite;
+      if (caller && error.status === 401) {
+        for (const pending of batch) void this.#sendOne(pending);
+        return undefined;
+      }
       const isAboutTasks = error.status === 400 || error.status === 413;
       if (isAboutTasks && batch.length > 1) {
         const half = Math.ceil(batch.length / 2);

@@ -53,7 +53,9 @@ export type Link = LinkRequests & LinkData;
 export const LINK = Symbol.for("codeq.JobLink");
 /** The member of a job that takes the finished lines of an isolated handler. */
 export const LOG = Symbol.for("codeq.JobLog");
-export type LinkedJob = Job & { [LINK]?: () => Link; [LOG]?: (lines: Lines) => void };
+/** The member of a job with an object that identifies its worker. */
+export const WORKER = Symbol.for("codeq.JobWorker");
+export type LinkedJob = Job & { [LINK]?: () => Link; [LOG]?: (lines: Lines) => void; [WORKER]?: object };
 
 /** Returns the functions of a job. Only a handler that calls one needs the link. */
 export function jobCalls(link: () => Link): JobCalls {

@@ -1,6 +1,6 @@
 /**
  * Waits for the results of tasks. Each of the first waits has a request that waits at the server. Further waits share
- * requests that list many tasks, so any number of waits leaves connections for other calls.
+ * requests that list many tasks, if they have the same token. So any number of waits leaves connections for other calls.
  */
 import type { Calls } from "./calls.js";
 import { checkNumber } from "./checks.js";
@@ -25,6 +25,8 @@ interface Ended {
 /** A wait without a request of its own. */
 interface Watch {
   id: string;
+  /** The token of its caller. Lists omit the task until it is known. */
+  token?: string;
   wake: () => void;
 }
 
@@ -73,10 +75,14 @@ export class Results {
         this.#watches.delete(watch);
         resolve();
       };
-      const watch = { id, wake };
+      const watch: Watch = { id, wake };
       const timer = setTimeout(wake, Math.min(Math.max(longestMs, 0), TIMER_MAX_MS));
       signal?.addEventListener("abort", wake);
       this.#watches.add(watch);
+      void this.#calls.callerToken().then((token) => {
+        if (typeof token === "string") watch.token = token;
+        else wake();
+      });
       if (!this.#isListing) void this.#listAll();
     });
   }
@@ -85,17 +91,20 @@ export class Results {
     this.#isListing = true;
     while (this.#watches.size > 0) {
       await this.#calls.pause(ROUND_MS);
-      const watches = [...this.#watches];
-      for (let start = 0; start < watches.length; start += LIST_MAX) await this.#list(watches.slice(start, start + LIST_MAX));
+      for (const [token, watches] of Map.groupBy(this.#watches, (watch) => watch.token)) {
+        if (token === undefined) continue;
+        for (let start = 0; start < watches.length; start += LIST_MAX) await this.#list(watches.slice(start, start + LIST_MAX), token);
+      }
     }
     this.#isListing = false;
   }
 
-  async #list(watches: readonly Watch[]): Promise<void> {
+  async #list(watches: readonly Watch[], token: string): Promise<void> {
     const open = new Set<string>();
     try {
       const path = `/v1/codeq/tasks?limit=${LIST_MAX}${watches.map(({ id }) => `&ids=${encodeURIComponent(id)}`).join("")}`;
-      const { body } = await this.#calls.call<{ tasks: TaskRecord[] }>({ method: "GET", path, isIdempotent: true, retryMs: 0 });
+      const call = { method: "GET", path, isIdempotent: true, retryMs: 0, token, isShared: true } as const;
+      const { body } = await this.#calls.call<{ tasks: TaskRecord[] }>(call);
       for (const task of body.tasks) if (!isEnded(task)) open.add(task.id);
     } catch {
       // Each wait reads its own task, and gets its own error.

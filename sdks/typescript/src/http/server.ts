@@ -128,7 +128,7 @@ export class HttpEndpoint implements Endpoint {
       // Node.js writes one byte for each character, and the server reads UTF-8.
       headers[field] = Buffer.from(value).toString("latin1");
     }
-    if (token !== undefined) headers.authorization = `Bearer ${token}`;
+    if (token) headers.authorization = `Bearer ${token}`;
     if (body !== undefined) {
       headers["content-type"] = "application/json";
       headers["content-length"] = Buffer.byteLength(body);

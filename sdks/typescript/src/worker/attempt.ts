@@ -12,7 +12,7 @@ import {
   RetryError,
 } from "../errors.js";
 import { type Job, type NewArtifact, storedResult } from "../handlers.js";
-import { jobCalls, type Link, LINK, type LinkedJob, LOG } from "../job-calls.js";
+import { jobCalls, type Link, LINK, type LinkedJob, LOG, WORKER } from "../job-calls.js";
 import { lineOf, type Lines } from "../logs.js";
 import type { Middleware } from "../middleware.js";
 import { guarded } from "../missing-results.js";
@@ -239,6 +239,8 @@ export class Attempt {
       addTasks,
       addBatch,
       batchResults,
+      // Each worker has its own `Logs`, which shows no token if the job is printed.
+      [WORKER]: attempt.#logs,
       [LINK]: link,
       [LOG]: (lines) => {
         attempt.#addLines(lines);

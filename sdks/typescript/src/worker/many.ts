@@ -1,6 +1,7 @@
 /** Handlers that take many tasks at once. */
 import { checkNumber } from "../checks.js";
 import type { Handler, Job } from "../handlers.js";
+import { type LinkedJob, WORKER } from "../job-calls.js";
 
 /** One of the tasks of a call. */
 export interface Item<Payload> {
@@ -24,6 +25,11 @@ interface Waiting<Payload, Result> extends Item<Payload> {
   reject: (error: unknown) => void;
 }
 
+interface Group<Payload, Result> {
+  readonly tasks: Waiting<Payload, Result>[];
+  readonly timer: NodeJS.Timeout;
+}
+
 /** The member of a handler with its `size`. Both builds of the package know it. */
 const SIZE = Symbol.for("codeq.ManySize");
 
@@ -37,12 +43,14 @@ export function many<Payload, Result = undefined>(
 ): Handler<Payload, Promise<Result>> {
   checkNumber("size", size, 1);
   checkNumber("waitMs", waitMs, 0, 86_400_000);
-  const gathered: Waiting<Payload, Result>[] = [];
-  let timer: NodeJS.Timeout | undefined;
+  /** The open group of each worker. Workers that share the handler can belong to different tenants. */
+  const groups = new Map<object | undefined, Group<Payload, Result>>();
 
-  async function run(): Promise<void> {
-    clearTimeout(timer);
-    const tasks = gathered.splice(0).filter(({ job, reject }) => {
+  async function run(worker: object | undefined): Promise<void> {
+    const group = groups.get(worker)!;
+    groups.delete(worker);
+    clearTimeout(group.timer);
+    const tasks = group.tasks.filter(({ job, reject }) => {
       if (job.interruption) reject(job.signal.reason);
       return !job.interruption;
     });
@@ -62,11 +70,12 @@ export function many<Payload, Result = undefined>(
     }
   }
 
-  const gather: Handler<Payload, Promise<Result>> = (payload, job) =>
+  const gather: Handler<Payload, Promise<Result>> = (payload, job: LinkedJob) =>
     new Promise((resolve, reject) => {
-      gathered.push({ payload, job, resolve, reject });
-      if (gathered.length >= size) void run();
-      else if (gathered.length === 1) timer = setTimeout(() => void run(), waitMs);
+      const worker = job[WORKER];
+      const group = groups.get(worker) ?? { tasks: [], timer: setTimeout(() => void run(worker), waitMs) };
+      groups.set(worker, group);
+      if (group.tasks.push({ payload, job, resolve, reject }) >= size) void run(worker);
     });
   return Object.assign(gather, { [SIZE]: size });
 }

@@ -6,6 +6,7 @@
  * and ignores what their handlers still do. It extends the leases in all phases.
  * If an operator drains the worker, the first phase has no time limit until the worker is also stopped.
  */
+import { AsyncResource } from "node:async_hooks";
 import { once, setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { getCACertificates } from "node:tls";
@@ -67,6 +68,8 @@ export class Worker {
   readonly #keeper: Keeper;
   readonly #reports: Reports;
   readonly #slots: Slots;
+  /** Each handler begins in this context. What it changes with `enterWith` reaches neither other handlers nor the worker's token. */
+  readonly #context = new AsyncResource("CodeqWorker");
   /** The attempts by their lease, until the server has their outcomes. */
   readonly #attempts = new Map<string, Attempt>();
   readonly #summary: WorkerSummary = { completed: 0, failed: 0, retried: 0, released: 0, lost: 0 };
@@ -197,7 +200,9 @@ export class Worker {
     this.#attempts.set(key, attempt);
     // A task that arrives after the stop returns to its queue.
     const handler = signal.aborted ? undefined : this.#handlers.get(task.command);
-    const ending = handler ? await attempt.run((payload, job) => aroundHandler(middleware, handler, { payload, job })) : RELEASE;
+    const ending = handler
+      ? await attempt.run((payload, job) => this.#context.runInAsyncScope(aroundHandler, undefined, middleware, handler, { payload, job }))
+      : RELEASE;
     const verdict = ending === STOPPED && this.#settings.countInterrupted ? failureByStop() : ending;
     const isCompleted = verdict.kind === "outcome" && verdict.outcome.kind === "completed";
     if (isCompleted) this.#slots.completed();
