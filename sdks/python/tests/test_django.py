@@ -22,6 +22,7 @@ from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.test import override_settings
 from django.utils import timezone
 from harness import LONGEST, Run, Server, free_ports, until
+from test_tenants import TENANTS, payloads_by_tenant, server_of_tenants
 
 from codeq import Backoff, Codeq, Event, Refused, Unavailable
 from codeq.django import AttemptFailed, TaskCancelled, on_commit
@@ -253,6 +254,16 @@ def test_on_commit_waits_for_the_commit(queue: Queue, app: Codeq) -> None:
         assert created() == []
     echo.enqueue("outside")
     assert created() == [[["committed"]], ["outside"]]
+
+
+def test_on_commit_keeps_the_tenant_of_the_call(servers: Run) -> None:
+    local = threading.local()
+    with servers.scene("tenants"):
+        server = server_of_tenants(servers)
+        with configured(ENDPOINTS=server.url, TOKEN=lambda: local.tenant), transaction.atomic():
+            for local.tenant in TENANTS:
+                on_commit(tasks.echo).enqueue(local.tenant)
+        assert [[each["args"] for each in own] for own in payloads_by_tenant(server, "default")] == [[[name]] for name in TENANTS]
 
 
 def test_an_error_after_the_commit_loses_one_task(queue: Queue, app: Codeq, caplog: pytest.LogCaptureFixture) -> None:

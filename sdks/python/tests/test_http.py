@@ -173,7 +173,7 @@ def test_a_token_is_renewed_when_the_server_refuses_it(tmp_path: Path) -> None:
         from_function, from_file = Codeq(url, source), Codeq(url, token_file=file, retry_for=0)
         assert [app.request("POST", "/") for app in (from_function, from_function, from_file)] == ["one"] * 3
         valid = "two"
-        assert (asyncio.run(from_function.arequest("POST", "/")), calls) == ("two", 2)
+        assert (asyncio.run(from_function.arequest("POST", "/")), calls) == ("two", 3)
         with pytest.raises(Unavailable, match="has no new one yet"):
             from_file.request("POST", "/")
         file.write_text("two")

@@ -63,5 +63,8 @@ class Transport(ABC):
         """Waits before the next attempt."""
         time.sleep(step.seconds)
 
+    def hold_token(self) -> None:  # noqa: B027 - not every transport has tokens
+        """Makes the current context keep the token of the caller, for a deferred call."""
+
     def close(self) -> None:  # noqa: B027 - not every transport has connections
         """Closes the idle connections."""

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
+from contextvars import copy_context
 from typing import Any
 from uuid import uuid4
 
@@ -143,7 +144,7 @@ class Backend(KeyValueStoreBackend):
         callback = caller("celery.result", "then").get("callback") if has_greenlets() else None
         # Each group attaches a barrier to its tasks, whether or not the application waits for it.
         if callback is not None and not isinstance(callback, barrier) and not result.on_ready.ready:
-            threading.Thread(target=self._fulfil, args=[result], name="codeq-result", daemon=True).start()
+            threading.Thread(target=self._fulfil, args=[result], name="codeq-result", daemon=True, context=copy_context()).start()
         return result
 
     def _fulfil(self, result: Any) -> None:

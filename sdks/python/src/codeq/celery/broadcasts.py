@@ -12,6 +12,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from contextvars import copy_context
 from dataclasses import dataclass
 from typing import Any
 
@@ -132,7 +133,9 @@ class Subscription:
         with self._changed:
             if not self._listener:
                 notify([Arrival(self)] * len(self._messages))
-                self._listener = threading.Thread(target=self._listen, args=[notify], name="codeq-channel", daemon=True)
+                self._listener = threading.Thread(
+                    target=self._listen, args=[notify], name="codeq-channel", daemon=True, context=copy_context()
+                )
                 self._listener.start()
 
     def stop(self) -> None:

@@ -20,6 +20,7 @@ import re
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import closing, suppress
+from contextvars import copy_context
 from dataclasses import dataclass
 from typing import Any
 
@@ -130,6 +131,8 @@ class Holder:
         self._claiming: tuple[asyncio.Task[None], asyncio.Event] | None = None
         self._calls: set[asyncio.Task[None]] = set()
         self._loop, self._is_closed = threads.Loop(), False
+        self._context = copy_context()
+        """The context of all requests. It can select the token, and a task may have changed its own before it is acknowledged."""
         self._join = threads.start(self._run)
         atexit.register(self.close)
 
@@ -207,14 +210,16 @@ class Holder:
     def _soon(self, action: Callable[..., None], *arguments: object) -> None:
         if self._is_running:
             with suppress(RuntimeError):  # Another thread has just closed the holder, which ended the delivery.
-                self._loop.call_soon_threadsafe(action, *arguments)
+                self._loop.call_soon_threadsafe(action, *arguments, context=self._context)
 
     def _wait_for[T](self, work: Coroutine[Any, Any, T]) -> T | None:
         if not self._is_running:
             work.close()
             return None
         with closing(Inbox[asyncio.Task[T]]()) as ended:
-            self._loop.call_soon_threadsafe(lambda: self._loop.create_task(work).add_done_callback(lambda call: ended.put([call])))
+            self._loop.call_soon_threadsafe(
+                lambda: self._loop.create_task(work).add_done_callback(lambda call: ended.put([call])), context=self._context
+            )
             call = ended.take(None)
         return call.result() if call else None
 

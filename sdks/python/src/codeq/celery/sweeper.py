@@ -11,6 +11,7 @@ import logging
 import threading
 import time
 from collections.abc import Iterator
+from contextvars import copy_context
 from datetime import datetime
 from typing import Any
 
@@ -57,7 +58,7 @@ class Sweeper:
         self._recorded: set[str] = set()
         """The keys of later ends that are recorded."""
         self._is_stopped = False
-        threading.Thread(target=self._run, name="codeq-sweeper", daemon=True).start()
+        threading.Thread(target=self._run, name="codeq-sweeper", daemon=True, context=copy_context()).start()
 
     def stop(self) -> None:
         """Begins no further work."""

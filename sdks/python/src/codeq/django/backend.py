@@ -14,6 +14,7 @@ from django.tasks.signals import task_enqueued
 from ..app import Codeq
 from ..convert import Mismatch
 from ..errors import Refused
+from ..http.tokens import held
 from . import checks, options
 from .payloads import Call
 from .results import AnyResult, result_of
@@ -38,6 +39,7 @@ class CodeqBackend(BaseTaskBackend):
         call = Call.of(task, args, kwargs)
         chosen = options.of_task(task.module_path, self.options) | call.options()
         result = result_of(call, self.client.create(task.queue_name, call.payload(), **chosen).task)
+        held.set(None)  # After a commit, the receivers of the signal choose their own tenants.
         task_enqueued.send(type(self), task_result=result)
         return cast("TaskResult[P, R]", result)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextvars
 import logging
 from dataclasses import dataclass
 from typing import Any
 
 from django.db import transaction
 
+from .backend import CodeqBackend
 from .discovery import AnyTask
 from .payloads import Call
 
@@ -25,13 +27,17 @@ class OnCommit:
         """Enqueues the task after the commit, or at once outside of a transaction. A rollback discards it.
 
         The arguments are checked and copied now, so that an invalid one raises while the transaction can still roll back.
+        The task also gets the context and the token of this call, because the application may change its tenant before the commit.
         An error after the commit is logged: an exception would make Django drop the later callbacks of the transaction.
         """
         call = Call.of(self.task, args, kwargs)
         if transaction.get_autocommit(self.using):
             call.task.enqueue(*call.args, **call.kwargs)
         else:
-            transaction.on_commit(lambda: _enqueue_or_log(call), using=self.using)
+            context = contextvars.copy_context()
+            if isinstance(backend := call.task.get_backend(), CodeqBackend):
+                context.run(backend.client._transport.hold_token)
+            transaction.on_commit(lambda: context.run(_enqueue_or_log, call), using=self.using)
 
 
 def on_commit(task: AnyTask, *, using: str | None = None) -> OnCommit:

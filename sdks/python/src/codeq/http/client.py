@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import logging
 import os
 import ssl
 import time
@@ -13,14 +12,12 @@ from collections import deque
 from contextlib import suppress
 
 from ..calls import Answer, Attempt, Missed, Read
-from ..errors import Problem
+from ..errors import Problem, Unavailable
 from ..transport import Transport
 from ..version import USER_AGENT
 from .connection import Connection, Origin
 from .tokens import Tokens
 from .waiting import Steps, arun, run
-
-log = logging.getLogger("codeq")
 
 IDLE_MAX = 64
 """Number of idle connections that are kept for each server."""
@@ -51,54 +48,55 @@ class Http(Transport):
 
     def send(self, attempt: Attempt) -> Answer | Missed:
         """Sends a request and waits for the answer. Repeats it once if the token was refused and there is a new one."""
+        if isinstance(token := self._token(attempt), Missed):
+            return token
         until = time.monotonic() + attempt.timeout
-        if not attempt.request.has_token:
-            return run(self._exchange(attempt, "", until))
-        if self._tokens.is_due and (missed := self._renew()) and not self._tokens.current:
-            return missed
-        token = self._tokens.current
-        reply = run(self._exchange(attempt, token, until))
-        if self._needs_token(reply):
-            return self._after_refusal(reply, token) or run(self._exchange(attempt, self._tokens.current, until))
+        reply = self._send(_with_token(attempt, token))
+        if self._needs_token(attempt, reply):
+            renewed = self._after_refusal(attempt, reply, token)
+            return run(self._exchange(renewed, until)) if isinstance(renewed, Attempt) else renewed
         return reply
 
     async def asend(self, attempt: Attempt) -> Answer | Missed:
         """The asyncio version of `send`."""
+        if isinstance(token := self._token(attempt), Missed):
+            return token
         until = time.monotonic() + attempt.timeout
+        reply = await self._asend(_with_token(attempt, token))
+        if self._needs_token(attempt, reply):
+            renewed = self._after_refusal(attempt, reply, token)
+            reply = await self._in_turn(renewed, until) if isinstance(renewed, Attempt) else renewed
+        if attempt.request.is_urgent and attempt.request.has_token and isinstance(reply, Answer):
+            if self._has_worked and self._needs_token(attempt, reply):
+                # The source can have a good token again, so the worker waits as in an outage.
+                return Missed(f"the token is refused: {Problem.parse(reply.status, reply.body) or 'status 401'}", was_sent=False)
+            self._has_worked = self._has_worked or reply.status < 300
+        return reply
+
+    def _send(self, attempt: Attempt) -> Answer | Missed:
+        """Sends an attempt whose headers contain its token. Any thread can do that."""
+        return run(self._exchange(attempt, time.monotonic() + attempt.timeout))
+
+    async def _asend(self, attempt: Attempt) -> Answer | Missed:
+        return await self._in_turn(attempt, time.monotonic() + attempt.timeout)
+
+    async def _in_turn(self, attempt: Attempt, until: float) -> Answer | Missed:
         if attempt.request.wait or attempt.request.is_urgent:
-            return await self._asend(attempt, until)
+            return await arun(self._exchange(attempt, until))
         loop = asyncio.get_running_loop()
         turns = self._turns.get(loop) or self._turns.setdefault(loop, Turns())
         turns.users += 1
         try:
-            if not await turns.take(attempt.timeout):
+            if not await turns.take(until - time.monotonic()):
                 return Missed(f"{attempt.url}: timed out behind {ACTIVE_MAX} other requests", was_sent=False, is_timeout=True)
             try:
-                return await self._asend(attempt, until)
+                return await arun(self._exchange(attempt, until))
             finally:
                 turns.free.release()
         finally:
             turns.users -= 1
             if not turns.users:
                 del self._turns[loop]
-
-    async def _asend(self, attempt: Attempt, until: float) -> Answer | Missed:
-        if not attempt.request.has_token:
-            return await arun(self._exchange(attempt, "", until))
-        # The function that returns the token may block.
-        if self._tokens.is_due and (missed := await asyncio.to_thread(self._renew)) and not self._tokens.current:
-            return missed
-        token = self._tokens.current
-        reply = await arun(self._exchange(attempt, token, until))
-        if self._needs_token(reply):
-            last = await asyncio.to_thread(self._after_refusal, reply, token)
-            reply = last or await arun(self._exchange(attempt, self._tokens.current, until))
-        if attempt.request.is_urgent and isinstance(reply, Answer):
-            if self._has_worked and self._needs_token(reply):
-                # The source can have a good token again, so the worker waits as in an outage.
-                return Missed(f"the token is refused: {Problem.parse(reply.status, reply.body) or 'status 401'}", was_sent=False)
-            self._has_worked = self._has_worked or reply.status < 300
-        return reply
 
     def read(self, step: Read) -> Answer | Missed:
         """Waits for the next part of a stream."""
@@ -114,24 +112,27 @@ class Http(Transport):
 
     # Tokens
 
-    def _renew(self) -> Missed | None:
+    def hold_token(self) -> None:
+        """Makes the current context keep the token that a function returns now. Raises `Unavailable` if the function fails."""
         try:
-            self._tokens.renew()
+            self._tokens.hold()
         except Exception as error:
-            if self._tokens.current:
-                log.warning("cannot renew the token: %r", error)
+            raise Unavailable(f"cannot get the token: {error!r}") from error
+
+    def _token(self, attempt: Attempt, *, is_refused: bool = False) -> str | Missed:
+        try:
+            return self._tokens.get(is_refused=is_refused) if attempt.request.has_token else ""
+        except Exception as error:
             return Missed(f"cannot get the token: {error!r}", was_sent=False)
-        return None
 
-    def _needs_token(self, reply: Answer | Missed) -> bool:
-        return isinstance(reply, Answer) and reply.status == 401 and self._tokens.is_renewable
+    def _needs_token(self, attempt: Attempt, reply: Answer | Missed) -> bool:
+        return isinstance(reply, Answer) and reply.status == 401 and self._tokens.is_renewable and attempt.request.has_token
 
-    def _after_refusal(self, reply: Answer | Missed, refused: str) -> Answer | Missed | None:
-        """Renews a refused token. Returns the outcome of the attempt, or `None` if there is a new token to try."""
-        if self._tokens.current == refused and (missed := self._renew()):
-            return missed
-        if self._tokens.current != refused:
-            return None
+    def _after_refusal(self, attempt: Attempt, reply: Answer | Missed, refused: str) -> Attempt | Answer | Missed:
+        """Renews a refused token. Returns the attempt with a new token, or else its outcome."""
+        token = self._token(attempt, is_refused=True)
+        if token != refused:
+            return token if isinstance(token, Missed) else _with_token(attempt, token)
         problem = Problem.parse(reply.status, reply.body) if isinstance(reply, Answer) else None
         if problem and problem.code == "token_expired":
             return Missed("the token has expired, and its source has no new one yet", was_sent=False)
@@ -139,9 +140,9 @@ class Http(Transport):
 
     # Connections
 
-    def _exchange(self, attempt: Attempt, token: str, until: float) -> Steps[Answer | Missed]:
+    def _exchange(self, attempt: Attempt, until: float) -> Steps[Answer | Missed]:
         request, origin = attempt.request, _origin(attempt.url)
-        text = self._head(attempt, origin, token) + (request.body or b"")
+        text = self._head(attempt, origin) + (request.body or b"")
         try:
             connection = self._take_idle(attempt.url) or (yield from self._open(origin, until))
         except OSError as error:
@@ -170,13 +171,11 @@ class Http(Transport):
             _close(self._idle[url])
         return Missed(f"{url}: {error}", was_sent, is_final=isinstance(error, ssl.SSLCertVerificationError), is_timeout=is_timeout)
 
-    def _head(self, attempt: Attempt, origin: Origin, token: str) -> bytes:
+    def _head(self, attempt: Attempt, origin: Origin) -> bytes:
         request = attempt.request
         target, lines = origin.prefix + request.path, ""
         if self._proxy and not origin.is_encrypted:
             target, lines = f"http://{origin.authority}{target}", self._proxy.credentials
-        if token:
-            lines += f"Authorization: Bearer {token}\r\n"
         for name, value in ({"User-Agent": USER_AGENT} | (request.headers or {})).items():
             if not (name + value).isprintable():
                 raise ValueError(f"the header {name!r} contains characters that are not allowed")
@@ -230,6 +229,13 @@ class Turns:
             return await (asyncio.wait_for(self.free.acquire(), timeout) if self.free.locked() else self.free.acquire())
         except TimeoutError:
             return False
+
+
+def _with_token(attempt: Attempt, token: str) -> Attempt:
+    if not token:
+        return attempt
+    url, request, timeout = attempt
+    return Attempt(url, request._replace(headers={"Authorization": f"Bearer {token}", **(request.headers or {})}), timeout)
 
 
 def _read(step: Read) -> Steps[Answer | Missed]:

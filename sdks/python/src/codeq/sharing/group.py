@@ -25,7 +25,7 @@ Reply = Answer | Missed | None
 
 
 def destination(attempt: Attempt) -> Hashable:
-    """Returns what the members of a group have in common. The headers include the trace context."""
+    """Returns what the members of a group have in common. The headers include the token and the trace context."""
     return attempt.url, *(attempt.request.headers or {}).items()
 
 

@@ -21,12 +21,12 @@ class SharingHttp(Http):
         self._threads = Threads(self._capacity)
         self._loops = Loops(self._capacity)
 
-    def send(self, attempt: Attempt) -> Answer | Missed:
+    def _send(self, attempt: Attempt) -> Answer | Missed:
         """Sends a request, or its task as part of another request, and waits for the answer."""
-        send = super().send
+        send = super()._send
         return self._threads.share(attempt, send) if self._capacity.admits(attempt.request) else send(attempt)
 
-    async def asend(self, attempt: Attempt) -> Answer | Missed:
-        """The asyncio version of `send`."""
-        send = super().asend
+    async def _asend(self, attempt: Attempt) -> Answer | Missed:
+        """The asyncio version of `_send`."""
+        send = super()._asend
         return await (self._loops.share(attempt, send) if self._capacity.admits(attempt.request) else send(attempt))

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import dataclasses
 import logging
 import threading
@@ -124,7 +125,11 @@ class Worker:
             with registration, self._keeping_error():
                 self.run()
 
-        self._background = threading.Thread(target=run, args=[self._register(None)], name="codeq-worker", daemon=True)
+        # The context can select the token.
+        context = contextvars.copy_context()
+        self._background = threading.Thread(
+            target=run, args=[self._register(None)], name="codeq-worker", daemon=True, context=context
+        )
         self._background.start()
         return self
 
