@@ -109,6 +109,9 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         /**
          * Sets a function that returns the current token. The client calls it before each request, also from several
          * threads, so it should cache its token. A worker keeps running while the server refuses an expired one.
+         *
+         * <p>The token may depend on the calling thread. A worker calls the function from threads of its own, which
+         * have neither the scoped values nor the plain thread-local values of the thread that started the worker.
          */
         public Builder tokenSource(Callable<String> source) {
             credentials = Credentials.from(Objects.requireNonNull(source));

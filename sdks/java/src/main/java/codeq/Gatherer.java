@@ -2,7 +2,9 @@ package codeq;
 
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
@@ -17,8 +19,8 @@ final class Gatherer<P> implements Worker.JobHandler<P> {
     private final int size;
     private final long wait;
     private final Worker.ManyHandler<P> handler;
-    /** The group that accepts further tasks, or null. */
-    private Group<P> open;
+    /** The group that accepts additional tasks, by the slots of its worker. The workers of a builder can have different tenants. */
+    private final Map<Slots, Group<P>> open = new HashMap<>();
 
     private static final class Group<P> {
         final List<JobItem<P>> items = new ArrayList<>();
@@ -53,10 +55,12 @@ final class Gatherer<P> implements Worker.JobHandler<P> {
         Group<P> group;
         boolean isFirst;
         synchronized (this) {
-            isFirst = open == null;
-            group = isFirst ? new Group<>() : open;
+            group = open.computeIfAbsent(job.slots, absent -> new Group<>());
+            isFirst = group.items.isEmpty();
             group.items.add(item);
-            open = group.items.size() < size ? group : null;
+            if (group.items.size() == size) {
+                open.remove(job.slots);
+            }
             notifyAll();
         }
         job.onCancel(group::countCancellation);
@@ -92,11 +96,11 @@ final class Gatherer<P> implements Worker.JobHandler<P> {
     private synchronized void gather(Group<P> group, Job first) throws InterruptedException {
         long end = System.nanoTime() + wait;
         try {
-            while (open == group && end - System.nanoTime() > 0 && !first.isCancelled() && !first.isWorkerStopping()) {
+            while (group.items.size() < size && end - System.nanoTime() > 0 && !first.isCancelled() && !first.isWorkerStopping()) {
                 TimeUnit.NANOSECONDS.timedWait(this, Math.min(end - System.nanoTime(), CHECK));
             }
         } finally {
-            open = open == group ? null : open;
+            open.remove(first.slots, group);
         }
     }
 }

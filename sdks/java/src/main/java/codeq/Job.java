@@ -46,7 +46,7 @@ public final class Job {
     private final Task task;
     private volatile CancelReason reason;
     private volatile boolean isTimedOut;
-    private final Slots slots;
+    final Slots slots;
     private final LogSender logSender;
     private final long received = System.nanoTime();
     private final List<Map<String, Object>> artifacts = new ArrayList<>();
