@@ -25,6 +25,12 @@
 //!
 //! `testdata/format-5-first.tar.gz` is from the first commit that wrote format 5, 73fc925. It has outages, digests, and
 //! keys and slices with the times of their queues.
+//!
+//! `testdata/format-5.tar.gz` is from 0.6.0 (commit 0ccf4c99). Its checkpoints and its log both have the features of
+//! the other archives, and also debounced, prefetched and resubmitted tasks, queues that are no longer spread, and
+//! intervals with and without `countsFromStart`. `stopped` in `expected.json` has the tenant and the id of purges that
+//! were stopped, without a filter or with a null condition. The search of a bulk operation writes a checkpoint without
+//! syncing it. The archive has the last synced checkpoints, as after a power loss, so these operations are replayed.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -36,10 +42,10 @@ use nix::sys::signal::Signal;
 use serde_json::{Map, Value, json};
 
 use crate::backup::{TASKS, ask};
-use crate::process::{Codeq, ready, run};
+use crate::process::{Codeq, eventually, ready, run};
 
 /// The settings with which the data were written, as far as they determine how long it is kept.
-const KEPT: [&str; 10] = [
+pub(crate) const KEPT: [&str; 10] = [
     "--shards",
     "2",
     "--queue-retention-completed",
@@ -53,12 +59,12 @@ const KEPT: [&str; 10] = [
 ];
 
 /// The archives, by the part of their name that follows `format-`.
-const FORMATS: [&str; 7] = ["1", "2", "3-first", "3", "4-first", "4", "5-first"];
+const FORMATS: [&str; 8] = ["1", "2", "3-first", "3", "4-first", "4", "5-first", "5"];
 
 const DONE: &str = r#"{"status":"COMPLETED","result":{}}"#;
 
 /// Extracts the archive. Returns the folder and the answers of the earlier program.
-fn unpack(format: &str) -> (tempfile::TempDir, Value) {
+pub(crate) fn unpack(format: &str) -> (tempfile::TempDir, Value) {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let archive = std::fs::read(format!("testdata/format-{format}.tar.gz")).expect("the archive exists");
     let mut bytes = Vec::new();
@@ -69,7 +75,7 @@ fn unpack(format: &str) -> (tempfile::TempDir, Value) {
 }
 
 /// Reads a list with all its pages.
-fn list(addr: &str, path: &str, name: &str) -> Vec<Value> {
+pub(crate) fn list(addr: &str, path: &str, name: &str) -> Vec<Value> {
     let (mut found, mut cursor) = (Vec::new(), String::new());
     loop {
         let page = ask(addr, &format!("{path}limit=500{cursor}"), None).json();
@@ -114,7 +120,7 @@ fn without_estimates(value: &mut Value) {
 }
 
 /// Removes members that the released program did not have. Later versions may add some.
-fn keep_released(found: &mut Value, expected: &Value) {
+pub(crate) fn keep_released(found: &mut Value, expected: &Value) {
     match (found, expected) {
         (Value::Object(found), Value::Object(expected)) => {
             found.retain(|name, _| expected.contains_key(name));
@@ -124,6 +130,28 @@ fn keep_released(found: &mut Value, expected: &Value) {
             found.iter_mut().zip(expected).for_each(|(found, expected)| keep_released(found, expected));
         }
         _ => {}
+    }
+}
+
+/// Checks that a server gives the answers of the released program. `subject` names the server in a failure.
+pub(crate) fn check_answers(addr: &str, expected: &Value, subject: &str) {
+    let (mut found, mut expected) = (read(addr), expected.clone());
+    for answers in [&mut found, &mut expected] {
+        without_estimates(answers);
+        // The server forgets a finished operation after some days, and no setting prevents that.
+        answers["operations"].as_array_mut().expect("a list").retain(|operation| operation["state"] != "SUCCEEDED");
+    }
+    keep_released(&mut found, &expected);
+    for (part, found) in found.as_object().expect("an object") {
+        assert_eq!(found, &expected[part], "{subject}: {part}");
+    }
+    let answers = expected["answers"].as_object().into_iter().flatten().map(|(path, to)| (&**path, None, to));
+    let reads = expected["reads"].as_array().into_iter().flatten();
+    let reads = reads.map(|read| (read[0].as_str().expect("a path"), Some(read[1].to_string()), &read[2]));
+    for (path, body, expected) in answers.chain(reads) {
+        let mut found = ask(addr, path, body.as_deref()).json();
+        keep_released(&mut found, expected);
+        assert_eq!(&found, expected, "{subject}: {path}");
     }
 }
 
@@ -151,24 +179,10 @@ fn a_data_directory_of_each_format_is_complete() {
 }
 
 fn check_directory(format: &str) {
-    let (folder, mut expected) = unpack(format);
-    without_estimates(&mut expected);
+    let (folder, expected) = unpack(format);
     for _ in 0..2 {
         let (server, addr) = start(&folder.path().join("data"));
-        let mut found = read(&addr);
-        without_estimates(&mut found);
-        keep_released(&mut found, &expected);
-        for (part, found) in found.as_object().expect("an object") {
-            assert_eq!(found, &expected[part], "format {format}: {part}");
-        }
-        let answers = expected["answers"].as_object().into_iter().flatten().map(|(path, to)| (&**path, None, to));
-        let reads = expected["reads"].as_array().into_iter().flatten();
-        let reads = reads.map(|read| (read[0].as_str().expect("a path"), Some(read[1].to_string()), &read[2]));
-        for (path, body, expected) in answers.chain(reads) {
-            let mut found = ask(&addr, path, body.as_deref()).json();
-            keep_released(&mut found, expected);
-            assert_eq!(&found, expected, "format {format}: {path}");
-        }
+        check_answers(&addr, &expected, &format!("format {format}"));
         stop(server);
     }
     let (server, addr) = start(&folder.path().join("data"));
@@ -185,6 +199,30 @@ fn check_directory(format: &str) {
         let completed = ask(&addr, &path, Some(DONE));
         assert_eq!(completed.status, 200, "{completed:?}");
     }
+    stop(server);
+}
+
+/// Goal: a stored purge of 0.6.0 keeps its meaning, although the server refuses such a request today. It continues, and
+/// deletes the remaining dead letters of its tenant and no others.
+#[test]
+fn the_stopped_purges_of_0_6_0_continue() {
+    let (folder, expected) = unpack("5");
+    let (server, addr) = start(&folder.path().join("data"));
+    let dead = |tenant: &str| list(&addr, &format!("/v1/codeq/dlq?tenant={tenant}&consistency=linearizable&"), "tasks");
+    let of_others = dead("default");
+    let stopped: [[String; 2]; 4] = serde_json::from_value(expected["stopped"].clone()).expect("there are four");
+    for [tenant, id] in stopped {
+        assert!(!dead(&tenant).is_empty(), "{tenant}");
+        let resumed = ask(&addr, &format!("/v1/codeq/operations/{id}/resume?tenant={tenant}"), Some(""));
+        assert!(resumed.status < 300, "{resumed:?}");
+        let ended = eventually("the purge ends", || {
+            let operation = ask(&addr, &format!("/v1/codeq/operations/{id}?tenant={tenant}"), None).json();
+            (operation["state"] != "RUNNING").then_some(operation)
+        });
+        assert_eq!((&ended["state"], &ended["changed"]), (&json!("SUCCEEDED"), &json!(4)), "{ended}");
+        assert_eq!(dead(&tenant), [Value::Null; 0], "{tenant}");
+    }
+    assert_eq!(dead("default"), of_others);
     stop(server);
 }
 
