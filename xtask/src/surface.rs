@@ -31,10 +31,7 @@ const FIXED: [&str; 3] = ["default", "status", "type"];
 const LISTS: [&str; 2] = ["labels", "flag, environment variable, other names"];
 
 /// The facts of the release that gave a wrong result.
-const CORRECTED: [&str; 1] = [
-    // After the drain of 25 s, Kubernetes killed the worker before it had returned its tasks.
-    "codeq worker run has --stop with Default: 5s",
-];
+const CORRECTED: &[&str] = &[];
 
 /// Where our promise differs from the defaults of oasdiff. Clients must accept new values, such as new error codes.
 const LEVELS: &str = "response-optional-property-removed err

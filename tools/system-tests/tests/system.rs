@@ -70,6 +70,7 @@ upgrades! {
     from_0_3_0: "0.3.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back },
     from_0_4_0: "0.4.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back, backlog: Backlog },
     from_0_5_0: "0.5.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back, backlog: Backlog },
+    from_0_6_0: "0.6.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back, backlog: Backlog },
 }
 
 #[test]

@@ -60,6 +60,17 @@ const fn renamed_tracer(release: &'static str) -> Exception {
     Exception { release: Some(release), with_released_sdk: true, reason, changes: CHANGES }
 }
 
+const fn split_command(release: &'static str) -> Exception {
+    const CHANGE: Change = Replace(
+        "input: process.stdin",
+        r#"input: process.stdin.setEncoding("utf8").map((text: string) =>
+            text.replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029"))"#,
+    );
+    let reason = "On Node.js 26, the subject splits a command at Unicode's separators of lines and paragraphs.";
+    let changes = &[("sdks/typescript/conformance.ts", CHANGE)];
+    Exception { release: Some(release), with_released_sdk: true, reason, changes }
+}
+
 const OWN_DATA: Change = Replace("data-{port}", "data-{port}-{os.urandom(8).hex()}");
 
 #[rustfmt::skip]
@@ -86,16 +97,9 @@ const EXCEPTIONS: &[Exception] = &[
             ("sdks/typescript/test/package.test.ts", Remove),
         ],
     },
-    Exception {
-        release: None,
-        with_released_sdk: true,
-        reason: "On Node.js 26, the subject splits a command at Unicode's separators of lines and paragraphs.",
-        changes: &[("sdks/typescript/conformance.ts", Replace(
-            "input: process.stdin",
-            r#"input: process.stdin.setEncoding("utf8").map((text: string) =>
-                text.replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029"))"#,
-        ))],
-    },
+    split_command("0.5.0"),
+    split_command("0.4.0"),
+    split_command("0.3.0"),
     reused_port("0.5.0", &[("sdks/conformance/harness/servers.py", OWN_DATA)]),
     reused_port("0.4.0", &[("sdks/conformance/harness.py", OWN_DATA)]),
     reused_port("0.3.0", &[("sdks/conformance/harness.py", OWN_DATA)]),

@@ -23,11 +23,12 @@ pub struct Release {
 }
 
 /// All releases, oldest first.
-pub const RELEASES: [Release; 4] = [
+pub const RELEASES: [Release; 5] = [
     Release { version: "0.1.0", commit: "23faf58", format: 1, features: Features::Basic, rolls: false },
     Release { version: "0.3.0", commit: "9a88e11", format: 2, features: Features::TaskOptions, rolls: true },
     Release { version: "0.4.0", commit: "9188b32", format: 3, features: Features::LongTasks, rolls: true },
     Release { version: "0.5.0", commit: "0bc8750", format: 4, features: Features::Reruns, rolls: true },
+    Release { version: "0.6.0", commit: "0ccf4c99", format: 5, features: Features::Reruns, rolls: true },
 ];
 
 /// The data format that the program under test writes.
