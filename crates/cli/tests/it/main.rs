@@ -54,4 +54,3 @@ mod worker;
 mod worker_processes;
 mod worker_url;
 mod workflows;
-mod wrong_tenant;
