@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 import pytest
 from harness import LONGEST, PASS, Run, free_ports, until
@@ -248,3 +249,15 @@ def test_a_quota_limits_the_live_tasks(servers: Run) -> None:
         assert [(each.shard, each.tasks) for each in usage.shards] == [(0, 1)]
         app.quotas.set("default", Quota())
         app.create("python.quota", "abc")
+
+
+def test_a_purge_needs_its_conditions_or_all(servers: Run) -> None:
+    with servers.scene("purge"):
+        app = Codeq(servers.own_server().url)
+        lost: list[dict[str, Any]] = [{"ids": None}, {"key": ""}, {"labels": {}}, {"payload_fields": {}}]
+        for condition in lost:
+            with pytest.raises(ValueError, match="is empty"):
+                app.dead_letters.purge(queue="mail", **condition)
+        with pytest.raises(Refused, match="confirmation_required"):
+            app.dead_letters.purge()
+        assert finished(app, app.dead_letters.purge(all=True)).state == "SUCCEEDED"

@@ -89,9 +89,12 @@ class DeadLetters(Routes):
         members |= {"whenFull": when_full, "filter": parameters(conditions)}
         return start(self, path("dlq", "redrive"), members, rate, dry_run)
 
-    def _purge(self, *, rate: int | None = None, dry_run: bool = False, **conditions: Unpack[Filter]) -> Flow[Operation]:
-        """Starts to delete dead letters, `rate` tasks per second."""
-        return start(self, path("dlq", "purge"), {"filter": parameters(conditions), "confirm": "purge"}, rate, dry_run)
+    def _purge(
+        self, *, all: bool = False, rate: int | None = None, dry_run: bool = False, **conditions: Unpack[Filter]
+    ) -> Flow[Operation]:
+        """Starts to delete dead letters, `rate` tasks per second. Without a condition, the server requires `all`."""
+        members = {"filter": parameters(conditions), "confirm": "purge", "all": all or None}
+        return start(self, path("dlq", "purge"), members, rate, dry_run)
 
     groups, agroups = both(_groups)
     redrive, aredrive = both(_redrive)
