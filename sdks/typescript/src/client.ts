@@ -3,7 +3,7 @@ import { Artifacts } from "./api/artifacts.js";
 import { Batches } from "./api/batches.js";
 import { type BulkRedriveOptions, DeadLetters, type RedriveOptions } from "./api/dead-letters.js";
 import { type EventOptions, events, type HistoryEntry, type StreamEvent } from "./api/events.js";
-import { CURRENT, filterQuery, type TaskFilter } from "./api/filter.js";
+import { CURRENT, filterBody, filterQuery, type TaskFilter } from "./api/filter.js";
 import type { TaskLogs } from "./api/logs.js";
 import { type Operation, type OperationOptions, Operations } from "./api/operations.js";
 import { Queues } from "./api/queues.js";
@@ -218,7 +218,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   /** Starts an operation that retries dead and failed tasks. `state` can also select cancelled ones, and delayed ones to run now. */
   async retryMany(filter: TaskFilter, { delayMs, ...options }: BulkRedriveOptions = {}): Promise<Operation> {
     const delaySeconds = seconds("delayMs", delayMs, 0);
-    return this.#routes.act(pathOf("tasks", "retry"), { ...options, delaySeconds, filter: filterQuery(filter) });
+    return this.#routes.act(pathOf("tasks", "retry"), { ...options, delaySeconds, filter: filterBody(filter) });
   }
 
   /** Cancels the task `id` and returns its new state: `CANCELLED`, or `LEASED` while its worker is asked to stop. */
@@ -229,7 +229,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
 
   /** Starts an operation that cancels the tasks that `filter` selects. */
   async cancelMany(filter: TaskFilter, options: CancelOptions & OperationOptions = {}): Promise<Operation> {
-    return this.#routes.act(pathOf("tasks", "cancel"), { ...options, filter: filterQuery(filter) });
+    return this.#routes.act(pathOf("tasks", "cancel"), { ...options, filter: filterBody(filter) });
   }
 
   /**

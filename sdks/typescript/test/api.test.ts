@@ -135,6 +135,24 @@ test("only the first page of a list waits for earlier changes", async (t) => {
   assert.deepEqual(asked, ["linearizable", null, "linearizable", null]);
 });
 
+test("an operation refuses a condition without a value, and a list ignores it", async () => {
+  const { deadLetters, queues } = codeq;
+  const code = "invalid_filter";
+  for (const lost of [{ ids: undefined }, { queue: undefined }, { labels: {} }, { labels: undefined }, { payloadFields: undefined }]) {
+    const filter = { errorContains: "lost condition", ...lost };
+    assert.deepEqual(await Array.fromAsync(deadLetters.list(filter)), []);
+    await assert.rejects(deadLetters.purge(filter), { code });
+    await assert.rejects(deadLetters.redrive(filter), { code });
+    await assert.rejects(codeq.retryMany(filter), { code });
+    await assert.rejects(codeq.cancelMany(filter), { code });
+    await assert.rejects(queues.purge("lost", { filter }), { code });
+  }
+  await assert.rejects(queues.purge("lost", { filter: undefined }), { code: "invalid_field", field: "filter" });
+  await assert.rejects(queues.purge("lost", { states: undefined }), { code: "invalid_field", field: "states" });
+  await assert.rejects(deadLetters.purge({}, { all: false }), { code: "confirmation_required", field: "all" });
+  await codeq.operations.wait((await deadLetters.purge({}, { all: true })).operationId);
+});
+
 test("dead letters can be listed, redriven and purged", async () => {
   const { deadLetters, operations } = codeq;
   const worker = codeq.worker({ dying: () => { throw new Error("no paper"); } }, quiet);

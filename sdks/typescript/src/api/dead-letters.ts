@@ -1,7 +1,7 @@
 /** Dead letters: the tasks whose last attempt has failed. */
 import { seconds } from "../checks.js";
 import type { Task, TaskRecord, WhenFull } from "../task.js";
-import { CURRENT, filterQuery, type TaskFilter } from "./filter.js";
+import { CURRENT, filterBody, filterQuery, type TaskFilter } from "./filter.js";
 import type { Operation, OperationOptions } from "./operations.js";
 import type { ListOptions } from "./list-options.js";
 import { pathOf, type Routes } from "./routes.js";
@@ -73,11 +73,11 @@ export class DeadLetters {
   /** Returns the selected dead letters to their queues. */
   async redrive(filter: DeadFilter, { delayMs, ...options }: BulkRedriveOptions = {}): Promise<Operation> {
     const delaySeconds = seconds("delayMs", delayMs, 0);
-    return this.#routes.act(pathOf("dlq", "redrive"), { ...options, delaySeconds, filter: filterQuery(filter) });
+    return this.#routes.act(pathOf("dlq", "redrive"), { ...options, delaySeconds, filter: filterBody(filter) });
   }
 
-  /** Deletes the selected dead letters. `{}` selects all. */
-  async purge(filter: DeadFilter, options: OperationOptions = {}): Promise<Operation> {
-    return this.#routes.act(pathOf("dlq", "purge"), { ...options, confirm: "purge", filter: filterQuery(filter) });
+  /** Deletes the selected dead letters. Without a condition, the server requires `all`. */
+  async purge(filter: DeadFilter, { all, ...options }: OperationOptions & { all?: boolean } = {}): Promise<Operation> {
+    return this.#routes.act(pathOf("dlq", "purge"), { ...options, ...(all && { all }), confirm: "purge", filter: filterBody(filter) });
   }
 }

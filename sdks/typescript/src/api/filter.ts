@@ -5,7 +5,7 @@ import type { State } from "../task.js";
 import type { BatchFilter } from "./batches.js";
 import type { Query } from "./routes.js";
 
-/** A task must match all members. */
+/** A task must match all members. A list ignores a member that is `undefined`, and an operation refuses it. */
 export interface TaskFilter {
   queue?: string | readonly string[];
   state?: State | readonly State[];
@@ -54,4 +54,20 @@ export function filterQuery(filter: (TaskFilter | BatchFilter) & Pick<TaskFilter
   }
   const label = Object.entries(labels).map(([name, value]) => `${name}:${value}`);
   return { command: queue, label: label.length > 0 ? label : undefined, payloadField, ...rest };
+}
+
+/** @internal Converts a filter for an operation. It sends each given member, so that the server refuses one without a value. */
+export function filterBody(filter: TaskFilter): object {
+  const { command, label, payloadField, ...rest } = filterQuery(filter);
+  return undefinedAsNull({
+    ...("queue" in filter && { command }),
+    ...("labels" in filter && { label }),
+    ...("payloadFields" in filter && { payloadField }),
+    ...rest,
+  });
+}
+
+/** @internal JSON omits a member that is `undefined`, and an operation without that condition would select more tasks. */
+export function undefinedAsNull(conditions: object): object {
+  return Object.fromEntries(Object.entries(conditions).map(([name, value]) => [name, value ?? null]));
 }

@@ -2,7 +2,7 @@
 import { seconds } from "../checks.js";
 import { CodeqError } from "../errors.js";
 import type { Backoff } from "../task.js";
-import { filterQuery, type TaskFilter } from "./filter.js";
+import { filterBody, type TaskFilter, undefinedAsNull } from "./filter.js";
 import type { Operation, OperationOptions } from "./operations.js";
 import { pathOf, type Routes } from "./routes.js";
 
@@ -152,8 +152,11 @@ export class Queues {
     queue: string,
     options: OperationOptions & { states?: readonly ("READY" | "DELAYED")[]; filter?: Omit<TaskFilter, "queue" | "state"> } = {},
   ): Promise<Operation> {
-    const filter = options.filter && filterQuery(options.filter);
-    return this.#routes.act(pathOf("queues", queue, "purge"), { ...options, filter, confirm: queue });
+    const conditions = undefinedAsNull({
+      ...("states" in options && { states: options.states }),
+      ...("filter" in options && { filter: options.filter && filterBody(options.filter) }),
+    });
+    return this.#routes.act(pathOf("queues", queue, "purge"), { ...options, ...conditions, confirm: queue });
   }
 
   /** Deletes the queue with its policy and counts. Fails with `queue_not_empty` while it has live tasks, dead letters or schedules. */
