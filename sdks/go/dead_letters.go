@@ -87,7 +87,7 @@ func (c *Client) RedriveDeadLetters(ctx context.Context, bulk Bulk) (*Operation,
 	return c.startOperation(ctx, deadLettersPath+"/redrive", bulk, "")
 }
 
-// PurgeDeadLetters starts an operation that deletes dead letters.
+// PurgeDeadLetters starts an operation that deletes dead letters. Without a condition, the server requires [Bulk.All].
 func (c *Client) PurgeDeadLetters(ctx context.Context, bulk Bulk) (*Operation, error) {
 	return c.startOperation(ctx, deadLettersPath+"/purge", bulk, "purge")
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/url"
 	"slices"
 	"strconv"
@@ -100,13 +99,12 @@ func allPages[T any](read func(Paging) (*Page[T], error)) func(yield func(T, err
 
 // A Filter selects tasks. A task must match all fields that are set.
 //
-// If Queues, States or IDs is empty but not nil, the filter selects no task, and the client logs a warning. A nil slice
-// is no condition, so collect the results of a search in a slice that starts as []string{}.
+// A field with its zero value is no condition. If Queues or States is empty but not nil, the filter selects no task. An
+// operation refuses Labels or PayloadFields that are empty but not nil.
 type Filter struct {
 	Queues []string
 	// States does not apply to dead letters, except to their groups.
 	States []State
-	IDs    []string
 	// ShortID is an id as the dashboard and the command line abbreviate it. It can match one task per shard.
 	ShortID string
 	Labels  map[string]string
@@ -127,11 +125,32 @@ type Filter struct {
 	Fingerprint                   string
 	CreatedAfter, CreatedBefore   time.Time
 	FinishedAfter, FinishedBefore time.Time
+
+	// ids is nil unless WithIDs has set it.
+	ids []string
 }
 
-func (f *Filter) query() query {
+// WithIDs returns a copy of the filter that selects only the tasks with these ids. Without ids, also if the slice is
+// nil, it selects no task.
+func (f Filter) WithIDs(ids []string) Filter {
+	f.ids = append([]string{}, ids...)
+	return f
+}
+
+// conditions returns the filter of an operation. It keeps an empty map, so that the server refuses it.
+func (f Filter) conditions() url.Values {
+	values := f.query().withoutEmpty()
+	for name, pairs := range map[string]map[string]string{"label": f.Labels, "payloadField": f.PayloadFields} {
+		if pairs != nil && len(pairs) == 0 {
+			values[name] = []string{}
+		}
+	}
+	return values
+}
+
+func (f Filter) query() query {
 	parameters := query{
-		"command": f.Queues, "ids": f.IDs, "idempotencyKey": {f.Key}, "workerId": {f.WorkerID}, "scheduleId": {f.ScheduleID},
+		"command": f.Queues, "ids": f.ids, "idempotencyKey": {f.Key}, "workerId": {f.WorkerID}, "scheduleId": {f.ScheduleID},
 		"errorContains": {f.ErrorContains}, "fingerprint": {f.Fingerprint}, "batchId": {f.BatchID}, "label": pairTexts(f.Labels),
 		"shortId": {f.ShortID}, "payloadContains": {f.PayloadContains}, "payloadField": pairTexts(f.PayloadFields), "instance": {f.Instance},
 	}
@@ -146,8 +165,7 @@ func (f *Filter) query() query {
 			parameters[name] = []string{at.UTC().Format(time.RFC3339Nano)}
 		}
 	}
-	if isEmptyList(f.Queues) || isEmptyList(f.States) || isEmptyList(f.IDs) {
-		slog.Warn("a filter selects no task, because its Queues, States or IDs is empty and not nil")
+	if isEmptyList(f.Queues) || isEmptyList(f.States) || isEmptyList(f.ids) {
 		// A URL cannot contain an empty list, and servers up to 0.5.0 ignore one in a body. No task meets this condition.
 		parameters["createdBefore"] = []string{"1970-01-01T00:00:00Z"}
 	}
@@ -168,8 +186,8 @@ func pairTexts(pairs map[string]string) []string {
 }
 
 // check refuses an empty name or id. Leaving it out would select the tasks of all queues.
-func (f *Filter) check() error {
-	if slices.Contains(f.Queues, "") || slices.Contains(f.IDs, "") || slices.Contains(f.States, "") {
+func (f Filter) check() error {
+	if slices.Contains(f.Queues, "") || slices.Contains(f.ids, "") || slices.Contains(f.States, "") {
 		return invalid("the filter contains an empty queue, id or state")
 	}
 	return nil

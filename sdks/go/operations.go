@@ -8,6 +8,8 @@ import (
 // A Bulk selects the tasks of an operation, which the server runs in the background.
 type Bulk struct {
 	Filter Filter
+	// All confirms that [Client.PurgeDeadLetters] has no condition. Only that call accepts it.
+	All bool
 	// DryRun only counts the tasks.
 	DryRun bool
 	// RatePerSecond is the maximum number of tasks per second. 0 uses the default of the server.
@@ -53,13 +55,14 @@ func (c *Client) startOperation(ctx context.Context, path string, bulk Bulk, con
 	}
 	body := struct {
 		Filter   url.Values     `json:"filter,omitempty"`
+		All      bool           `json:"all,omitempty"`
 		DryRun   bool           `json:"dryRun,omitempty"`
 		Rate     int            `json:"ratePerSecond,omitempty"`
 		Confirm  string         `json:"confirm,omitempty"`
 		Saved    SavedStateRule `json:"savedState,omitempty"`
 		Force    *bool          `json:"force,omitempty"`
 		WhenFull FullRule       `json:"whenFull,omitempty"`
-	}{bulk.Filter.query().withoutEmpty(), bulk.DryRun, bulk.RatePerSecond, confirm, bulk.SavedState, bulk.Force, bulk.WhenFull}
+	}{bulk.Filter.conditions(), bulk.All, bulk.DryRun, bulk.RatePerSecond, confirm, bulk.SavedState, bulk.Force, bulk.WhenFull}
 	return fetch[Operation](ctx, c, post(path, body).once())
 }
 

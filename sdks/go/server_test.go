@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"codeq"
+	"codeq/codeqtest"
 )
 
 // realServer returns a client of the test server that `cargo xtask sdks` starts, and the name of a new queue.
@@ -221,16 +222,33 @@ func TestAnEmptyListSelectsNoTask(t *testing.T) {
 	ctx, queues := context.Background(), []string{queue}
 	id := must(client.Create(ctx, queue, nil)).ID
 	for _, filter := range []codeq.Filter{
-		{Queues: queues, IDs: []string{}, CreatedBefore: time.Now().Add(time.Hour)},
+		codeq.Filter{Queues: queues, CreatedBefore: time.Now().Add(time.Hour)}.WithIDs([]string{}),
+		codeq.Filter{Queues: queues}.WithIDs(nil),
 		{Queues: queues, States: []codeq.State{}},
 	} {
 		expect(t, "listed", len(must(client.Tasks(ctx, filter, codeq.Paging{})).Items), 0)
 		expect(t, "cancelled", finished(client, must(client.CancelTasks(ctx, codeq.Bulk{Filter: filter}))).Changed, 0)
 	}
-	noQueues := codeq.Filter{Queues: []string{}, IDs: []string{id}}
+	noQueues := codeq.Filter{Queues: []string{}}.WithIDs([]string{id})
 	expect(t, "purged", finished(client, must(client.PurgeQueue(ctx, queue, codeq.Bulk{Filter: noQueues}))).Changed, 0)
-	all := codeq.Filter{Queues: queues, IDs: nil, Labels: map[string]string{}}
-	expect(t, "with nil", finished(client, must(client.CancelTasks(ctx, codeq.Bulk{Filter: all}))).Changed, 1)
+	one := codeq.Filter{}.WithIDs([]string{id})
+	expect(t, "with an id", finished(client, must(client.CancelTasks(ctx, codeq.Bulk{Filter: one}))).Changed, 1)
+}
+
+func TestAPurgeNeedsItsConditionsOrAll(t *testing.T) {
+	realServer(t)
+	client, ctx, queues := codeqtest.StartServer(t).Client(), t.Context(), []string{"mail"}
+	for code, filters := range map[codeq.Code][]codeq.Filter{
+		"confirmation_required": {{}},
+		"invalid_filter":        {{Queues: queues, Labels: map[string]string{}}, {Queues: queues, PayloadFields: map[string]string{}}},
+	} {
+		for _, filter := range filters {
+			must(client.DeadLetters(ctx, filter, codeq.Paging{}))
+			_, err := client.PurgeDeadLetters(ctx, codeq.Bulk{Filter: filter})
+			expect(t, fmt.Sprint(err), errors.Is(err, code), true)
+		}
+	}
+	must(client.PurgeDeadLetters(ctx, codeq.Bulk{All: true}))
 }
 
 func TestArtifactsAndTrace(t *testing.T) {
