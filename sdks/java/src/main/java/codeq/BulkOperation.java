@@ -38,8 +38,14 @@ public final class BulkOperation {
         Plan(Codeq codeq, String path, TaskFilter filter, String confirm) {
             this.codeq = codeq;
             this.path = path;
-            var parameters = filter.parameters();
+            var parameters = filter.ofOperation();
             body = Wire.object("filter", parameters.isEmpty() ? null : parameters, "confirm", confirm);
+        }
+
+        /** Confirms that {@link DeadLetters#purge} has no condition. Only that operation accepts it. */
+        public Plan all() {
+            body.put("all", true);
+            return this;
         }
 
         /** Makes the operation only count the tasks. */

@@ -38,7 +38,7 @@ public final class DeadLetters {
         return new BulkOperation.Plan(codeq, PATH + "/redrive", filter, null);
     }
 
-    /** Prepares an operation that deletes dead letters. */
+    /** Prepares an operation that deletes dead letters. Without a condition, it needs {@link BulkOperation.Plan#all}. */
     public BulkOperation.Plan purge(TaskFilter filter) {
         return new BulkOperation.Plan(codeq, PATH + "/purge", filter, "purge");
     }

@@ -7,6 +7,8 @@ import java.util.Map;
 /** Selects tasks. A task must meet all conditions, and one of the values of a condition with several. */
 public final class TaskFilter {
     private final Conditions conditions = new Conditions();
+    /** The name of a range that has no bound, or null. */
+    private String unbounded;
 
     private TaskFilter() {}
 
@@ -96,12 +98,12 @@ public final class TaskFilter {
         return add("fingerprint", List.of(fingerprint));
     }
 
-    /** Selects the tasks that were created between two times. Each can be null. */
+    /** Selects the tasks that were created between two times. Each can be null, but an operation needs one. */
     public TaskFilter created(Instant after, Instant before) {
         return between("created", after, before);
     }
 
-    /** Selects the tasks that ended between two times. Each can be null. */
+    /** Selects the tasks that ended between two times. Each can be null, but an operation needs one. */
     public TaskFilter finished(Instant after, Instant before) {
         return between("finished", after, before);
     }
@@ -110,7 +112,18 @@ public final class TaskFilter {
         return conditions.parameters();
     }
 
+    /** Returns the conditions of an operation. Refuses a range without a bound, which would exclude no task. */
+    Map<String, List<String>> ofOperation() {
+        if (unbounded != null) {
+            throw CodeqException.invalid("both times of the condition " + unbounded + " are null; pass one, or omit the condition");
+        }
+        return parameters();
+    }
+
     private TaskFilter between(String event, Instant after, Instant before) {
+        if (after == null && before == null) {
+            unbounded = event;
+        }
         Wire.object(event + "After", after, event + "Before", before).forEach((name, time) -> add(name, List.of(time)));
         return this;
     }

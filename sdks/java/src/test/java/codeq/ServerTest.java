@@ -53,6 +53,19 @@ class ServerTest {
     }
 
     @Test
+    void purgesOnlyWithItsConditionsOrAll() throws Exception {
+        try (var server = TestServer.start()) {
+            var letters = server.client().deadLetters();
+            var unbounded = TaskFilter.queues(queue).finished(null, null);
+            assertNotNull(letters.list(unbounded));
+            assertThrows(CodeqException.class, () -> letters.purge(unbounded));
+            var plan = letters.purge(TaskFilter.all());
+            assertEquals("confirmation_required", assertThrows(CodeqException.class, plan::start).code());
+            assertEquals(0, changed(plan.all()));
+        }
+    }
+
+    @Test
     void keepsTheShorterLeaseOfAPolicy() {
         var policy = QueuePolicy.EMPTY.with(QueuePolicy.MAX_ATTEMPTS, 8).with(QueuePolicy.FAIRNESS_WEIGHTS, Map.of("acme", 2))
                 .with(QueuePolicy.LEASE_MIN_SECONDS, 1.0).with(QueuePolicy.LEASE_DEFAULT_SECONDS, 2.0)
