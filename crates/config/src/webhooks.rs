@@ -14,7 +14,7 @@ const PREVIOUS: &str = "webhook.previousSecrets";
 const TENANT_KEYS: &str = "webhook.tenantKeys";
 const TENANT_SECRETS: &str = "webhook.tenantSecrets";
 
-/// A word with fewer bytes may be part of a phrase, and could be guessed from its signature.
+/// A word with fewer bytes counts as part of a phrase, and not as a secret of its own.
 const WORD_BYTES_MIN: usize = 16;
 
 /// Gives the settings of retries codeQ's defaults if one of them is set under codeQ's name.
@@ -28,7 +28,7 @@ pub(crate) fn fit_defaults(values: &mut Values) {
     }
 }
 
-/// Adds the problems of the secrets, and warns of a line that may be meant as several secrets.
+/// Adds the problems of the secrets.
 pub(crate) fn check(values: &Values, notices: &mut Vec<Notice>, problems: &mut Vec<String>) {
     let shared = secrets_of(values).shared;
     let mut refuse = |name: &str, number: usize, what: &str| {
@@ -45,21 +45,13 @@ pub(crate) fn check(values: &Values, notices: &mut Vec<Notice>, problems: &mut V
         let what = format!("must be a tenant, a space and a secret of at least {KEY_BYTES_MIN} bytes");
         refuse(TENANT_SECRETS, number, &what);
     }
+    for (number, _) in lines(values, PREVIOUS).enumerate().filter(|(_, line)| may_be_several(line)) {
+        let what = format!("looks like several secrets; use a line for each, or write one as {PREFIX} and its Base64");
+        refuse(PREVIOUS, number, &what);
+    }
     if lines(values, "webhook.hmacSecret").count() > 1 {
         let text = format!("all lines of webhook.hmacSecret form one secret; put earlier secrets into {PREVIOUS}");
         notices.push(Notice::warning(text));
-    }
-    let mut several = lines(values, PREVIOUS).filter(|line| line.contains(char::is_whitespace)).peekable();
-    if several.peek().is_some() {
-        let effect = match (several.any(may_be_phrase), values.flag("auth.strict")) {
-            (false, _) => "calls are signed with the line and with each word",
-            (true, false) => "calls are also signed with each word, so a receiver can guess a phrase word by word",
-            (true, true) => "with auth.strict, its short words do not count as secrets",
-        };
-        notices.push(Notice::warning(format!(
-            "{PREVIOUS} has a line with several words: {effect}; use a line for each secret, and write a phrase as \
-             {PREFIX} and its Base64"
-        )));
     }
 }
 
@@ -86,9 +78,8 @@ fn secrets_of(values: &Values) -> Secrets {
     for (tenant, secret) in lines(values, TENANT_SECRETS).filter_map(own_secret) {
         of_tenants.entry(tenant.into()).or_default().push(Secret::new(secret));
     }
-    let previous = lines(values, PREVIOUS).flat_map(|line| readings(line, values.flag("auth.strict")));
     Secrets {
-        shared: current.into_iter().chain(previous).map(Secret::new).collect(),
+        shared: current.into_iter().chain(lines(values, PREVIOUS)).map(Secret::new).collect(),
         tenant_keys: lines(values, TENANT_KEYS).map(Secret::new).collect(),
         of_tenants,
     }
@@ -103,19 +94,11 @@ fn own_secret(line: &str) -> Option<(&str, &str)> {
     (is_tenant(tenant) && secret.trim().len() >= KEY_BYTES_MIN).then(|| (tenant, secret.trim()))
 }
 
-fn may_be_phrase(line: &str) -> bool {
-    line.split_whitespace().any(|word| !word.starts_with(PREFIX) && word.len() < WORD_BYTES_MIN)
-}
-
-/// Returns the secrets that a line of previous secrets can mean. Versions 0.3 and 0.4 separate secrets by white space,
-/// so its words count too.
-fn readings(line: &str, is_strict: bool) -> Vec<&str> {
-    let mut words: Vec<&str> = line.split_whitespace().collect();
-    if words.len() == 1 || (is_strict && may_be_phrase(line)) {
-        return vec![line];
-    }
-    words.extend((!line.starts_with(PREFIX)).then_some(line));
-    words
+/// Returns whether a line of previous secrets can be a list. Read as one secret, it would match no receiver's.
+fn may_be_several(line: &str) -> bool {
+    let words = || line.split_whitespace();
+    words().count() > 1
+        && (words().any(|word| word.starts_with(PREFIX)) || words().all(|word| word.len() >= WORD_BYTES_MIN))
 }
 
 #[cfg(test)]
@@ -131,15 +114,18 @@ mod tests {
         if problems.is_empty() { Ok(settings_of(&values)) } else { Err(problems.join("\n")) }
     }
 
+    /// Goal: no word of a phrase signs, because a receiver could guess the phrase word by word.
     #[test]
-    fn previous_secrets_are_lines_and_words() {
-        let (one, other) = ("1".repeat(WORD_BYTES_MIN), "2".repeat(WORD_BYTES_MIN));
-        let both = format!("{one} {other}");
-        let previous = format!("correct horse\nwhsec_AAAA whsec_BBBB\n{both}");
-        let all = ["correct", "horse", "correct horse", "whsec_AAAA", "whsec_BBBB", &one, &other, &both];
-        for (strict, expected) in [("false", &all[..]), ("true", &all[2..])] {
-            let settings = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", &previous), ("CODEQ_AUTH_STRICT", strict)]);
-            assert_eq!(Vec::from_iter(settings.unwrap().secrets.shared.iter().map(Secret::text)), expected);
+    fn a_line_of_previous_secrets_is_one_secret() {
+        let settings = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", "correct horse\r\nwhsec_AAAA\n")]).unwrap();
+        assert_eq!(settings.secrets.shared, ["correct horse", "whsec_AAAA"].map(Secret::new));
+    }
+
+    #[test]
+    fn a_list_of_previous_secrets_on_one_line_is_refused() {
+        for line in ["whsec_AAAA whsec_BBBB", "old whsec_BBBB", "first-secret-16b\tother-secret-16b"] {
+            let problem = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", &format!("one\n{line}"))]).unwrap_err();
+            assert!(problem.contains("entry 2 looks like several secrets"), "{problem}");
         }
     }
 
