@@ -22,6 +22,7 @@ const OPERATIONS: &str = "/v1/codeq/operations";
 #[must_use]
 pub struct Bulk {
     filter: TaskFilter,
+    is_all: bool,
     is_dry_run: bool,
     rate_per_second: Option<u32>,
     saved_state: Option<SavedState>,
@@ -33,6 +34,11 @@ impl Bulk {
     /// An operation on the tasks that `filter` selects.
     pub fn of(filter: TaskFilter) -> Bulk {
         Bulk { filter, ..Bulk::default() }
+    }
+
+    /// A purge of the dead letters of all queues. Other operations refuse it.
+    pub fn all() -> Bulk {
+        Bulk { is_all: true, ..Bulk::default() }
     }
 
     /// Only counts the tasks.
@@ -131,6 +137,8 @@ pub enum OperationState {
 #[serde(rename_all = "camelCase")]
 struct BulkRequest<'a> {
     filter: BTreeMap<&'a str, Vec<&'a str>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    all: bool,
     dry_run: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     rate_per_second: Option<u32>,
@@ -182,7 +190,7 @@ impl Client {
     /// Starts to delete dead letters.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`]. `confirmation_required` for a filter without conditions; use [`Bulk::all`] instead.
     pub async fn purge_dead_letters(&self, bulk: &Bulk) -> Result<Operation, Error> {
         self.start_operation("/v1/codeq/dlq/purge", bulk, Some("purge")).await
     }
@@ -232,8 +240,8 @@ impl Client {
         for (name, value) in bulk.filter.conditions()? {
             filter.entry(*name).or_default().push(value.as_str());
         }
-        let Bulk { is_dry_run: dry_run, rate_per_second, saved_state, force, when_full, .. } = *bulk;
-        let request = BulkRequest { filter, dry_run, rate_per_second, confirm, saved_state, force, when_full };
+        let Bulk { is_all: all, is_dry_run: dry_run, rate_per_second, saved_state, force, when_full, .. } = *bulk;
+        let request = BulkRequest { filter, all, dry_run, rate_per_second, confirm, saved_state, force, when_full };
         self.ask(&self.post(path, body(&request), Repeat::IfDefinite)?).await
     }
 }

@@ -6,8 +6,7 @@ use std::time::SystemTime;
 use crate::error::Error;
 use crate::task::{State, rfc3339};
 
-/// Selects the tasks that meet all its conditions. Repeating `command`, `state`, `id` or `worker` allows several
-/// values.
+/// Selects the tasks that meet all its conditions. Repeating `command`, `state` or `worker` allows several values.
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct TaskFilter {
@@ -37,9 +36,9 @@ impl TaskFilter {
         self.and("state", "WAITING")
     }
 
-    /// Only the task with this id.
-    pub fn id(self, id: &str) -> TaskFilter {
-        self.and("ids", id)
+    /// Only the tasks with these ids. A call with this filter fails if there are none.
+    pub fn ids(self, ids: impl IntoIterator<Item: AsRef<str>>) -> TaskFilter {
+        self.and("ids", ids.into_iter().map(|id| id.as_ref().to_owned()).collect::<Vec<_>>().join(","))
     }
 
     /// Only tasks of the worker with this id.

@@ -115,10 +115,14 @@ impl Call {
         self.pairs().rfind(|(known, _)| is_one(known)).map(|(_, value)| unescape(value))
     }
 
+    /// The names of the query parameters other than those that every write accepts.
+    pub(crate) fn other_parameters(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        self.parameters().map(|(name, _)| name).filter(|name| !matches!(&**name, "redirect" | "tenant"))
+    }
+
     /// Warns of query parameters on a route that takes all its fields from the body.
     pub(crate) fn warn_of_parameters(&self) {
-        let unknown = self.parameters().filter(|(name, _)| !matches!(&**name, "redirect" | "tenant"));
-        unknown.for_each(|(name, _)| self.warnings.unknown(&name));
+        self.other_parameters().for_each(|name| self.warnings.unknown(&name));
     }
 
     /// The value of a header, if it is text.

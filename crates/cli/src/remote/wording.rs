@@ -6,8 +6,10 @@ use client::{Code, Error, Problem};
 type FieldFlag = (&'static str, &'static str, &'static str);
 
 /// Fields of task filters.
-const CONDITIONS: [FieldFlag; 22] = [
+const CONDITIONS: [FieldFlag; 24] = [
     ("command", "--queue", ""),
+    ("scheduleId", "--schedule", ""),
+    ("label", "--label", ""),
     ("ids", "--id", ""),
     ("workerId", "--worker", ""),
     ("batchId", "--batch", ""),
@@ -68,8 +70,9 @@ const POLICY: [FieldFlag; 32] = [
 ];
 
 /// Other fields.
-const OPTIONS: [FieldFlag; 22] = [
+const OPTIONS: [FieldFlag; 23] = [
     ("tenant", "--tenant", ""),
+    ("all", "--all", ""),
     ("instance", "--instance", ""),
     ("priority", "--priority", ""),
     ("attempts", "--attempts", ""),
@@ -129,6 +132,9 @@ pub(crate) fn of_problem(problem: &Problem) -> String {
         "confirm" if code == Code::ConfirmationRequired.name() => {
             "this command deletes tasks permanently: add --yes to confirm, or --dry-run to count the tasks".into()
         }
+        "all" if code == Code::ConfirmationRequired.name() => {
+            return format!("name a queue, or add --all to delete the dead letters of all queues ({code})");
+        }
         "filter" if code == Code::InvalidFilter.name() => {
             "add at least one task filter, for example --queue mail".into()
         }
@@ -143,7 +149,8 @@ pub(crate) fn of_problem(problem: &Problem) -> String {
 /// Translates the message of an error response.
 pub(crate) fn of_message(message: &str, code: &str, field: &str) -> String {
     if code == Code::MissingCredentials.name() {
-        return "the server requires a token: set CODEQ_TOKEN or --token-file".into();
+        return "the server requires a token: set CODEQ_TOKEN or --token-file; a named profile needs its token-file"
+            .into();
     }
     with_flag_names(&message.replace("the header Codeq-Tenant", "--tenant or CODEQ_TENANT"), code, field)
 }
@@ -197,7 +204,8 @@ mod tests {
             "missing_credentials",
             "",
             "send the header Authorization: Bearer <token>",
-            "the server requires a token: set CODEQ_TOKEN or --token-file (missing_credentials)",
+            "the server requires a token: set CODEQ_TOKEN or --token-file; a named profile needs its token-file \
+             (missing_credentials)",
         );
         check(
             "confirmation_required",

@@ -133,6 +133,9 @@ pub(crate) struct PurgeArgs {
     /// Confirm the deletion, which cannot be undone.
     #[arg(long)]
     yes: bool,
+    /// Delete the dead letters of all queues. Without it, the command needs a queue or another filter.
+    #[arg(long)]
+    all: bool,
     #[command(flatten)]
     filter: SelectionArgs,
     #[command(flatten)]
@@ -157,7 +160,8 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
         DlqCommand::Purge(args) => call(&args.bulk.call.endpoint, |client| async move {
             let confirm = if args.yes { "purge".into() } else { Value::Null };
             let filter = args.filter.conditions(&client).await?;
-            run_bulk(&client, "/v1/codeq/dlq/purge", &args.bulk, &filter, &[("confirm", confirm)]).await
+            let more = [("confirm", confirm), ("all", args.all.then_some(true).into())];
+            run_bulk(&client, "/v1/codeq/dlq/purge", &args.bulk, &filter, &more).await
         }),
     }
 }

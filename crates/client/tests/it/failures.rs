@@ -59,7 +59,7 @@ async fn errors_carry_type_and_stack() {
             let panic = end("panic").await;
             assert_eq!((&*panic.result.error, &*panic.error_type), ("the handler panicked: no toner", "panic"));
             assert!(panic.error_stack.starts_with(&format!("panicked at {}:", file!())), "{panic:?}");
-            let dead = client.dead_letters(&TaskFilter::new().id(&panic.task.id), &Paging::default()).await.unwrap();
+            let dead = client.dead_letters(&TaskFilter::new().ids([&panic.task.id]), &Paging::default()).await.unwrap();
             assert_eq!(dead.items[0].error_type, "panic");
 
             let text = end("text").await;

@@ -115,7 +115,10 @@ async fn dead_letters_are_grouped_redriven_and_purged() {
     );
     let toner = Bulk::of(TaskFilter::new().fingerprint(&groups[0].fingerprint));
     assert_eq!(changed(&client, client.redrive_dead_letters(&toner).await).await, 2);
-    assert_eq!(changed(&client, client.purge_dead_letters(&Bulk::of(all)).await).await, 1);
+    assert_eq!(client.purge_dead_letters(&Bulk::of(all)).await.unwrap_err().code(), "confirmation_required");
+    let no_ids = Bulk::of(TaskFilter::new().command("print").ids(Vec::<String>::new()));
+    assert!(matches!(client.purge_dead_letters(&no_ids).await, Err(codeq_client::Error::Unusable(_))));
+    assert_eq!(changed(&client, client.purge_dead_letters(&Bulk::all()).await).await, 1);
     server.stop().await;
 }
 

@@ -110,13 +110,12 @@ async fn redrive_batch(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply>
 }
 
 async fn run(ctx: &Context, call: &Call, new: NewOperation<'_>) -> ApiResult<Reply> {
-    let is_false = |value: &str| value == "0" || value.eq_ignore_ascii_case("false");
-    // A warning would arrive after the deletion that the client wanted to avoid.
-    if call.query("dryRun").is_some_and(|value| !is_false(&value)) && !new.is_dry_run() {
-        let detail = "dryRun is not a query parameter; send it in the body, together with the filter";
-        return Err(Box::new(Problem::new(Code::InvalidField, detail).field("dryRun")));
+    if let Some(name) = call.other_parameters().next() {
+        let name: String = name.chars().take(80).collect();
+        let detail =
+            format!("this route takes no parameter {name:?} in its URL; send conditions and options in the body");
+        return Err(Box::new(Problem::new(Code::InvalidField, detail).field(name)));
     }
-    call.warn_of_parameters();
     ctx.redirects.check(call, new.shards.iter().copied())?;
     let summary = new.summary();
     let (positions, operation) = ctx.service.bulk.start(call.caller(), new).await?;

@@ -157,7 +157,7 @@ async fn queues_and_dead_letters_are_purged() {
         client.post(&format!("/tasks/{}/heartbeat", text(&held, "id")), json!({})).await.expect(200);
         let again = json!({"command": "mail", "payload": {"new": true}, "idempotencyKey": "k5"});
         assert!(client.post("/tasks", again).await.header("idempotency-replayed").is_none(), "its key is free");
-        let purged = client.post("/dlq/purge", json!({"confirm": "purge"})).await.expect(202);
+        let purged = client.post("/dlq/purge", json!({"confirm": "purge", "all": true})).await.expect(202);
         assert_eq!(numbers(&ended(&client, &purged).await), [3, 3, 0]);
         assert_eq!(client.depths("sms").await, [0, 0, 0, 0]);
         for id in gone {
@@ -222,34 +222,68 @@ async fn an_empty_list_selects_no_task() {
     server.stop().await;
 }
 
-/// Goal: `null`, and an empty list of values that a task must all have, exclude no task.
+/// Goal: a condition that has lost its value, or that is in the URL, does not widen any operation.
 #[tokio::test]
-async fn null_and_empty_labels_are_no_conditions() {
+async fn a_lost_condition_is_refused() {
     let server = Running::open().await;
     let client = server.client();
     dead(&client, "mail", 2).await;
-    let filter = json!({"ids": null, "label": [], "payload_field": []});
-    client.post("/tasks/cancel", json!({"filter": filter})).await.expect(400);
-    let begun = client.post("/dlq/purge", json!({"filter": filter, "confirm": "purge"})).await.expect(202);
-    assert_eq!((numbers(&ended(&client, &begun).await), begun.get("warnings")), ([2, 2, 0], None));
+    client.post("/tasks", json!({"command": "mail", "payload": 1})).await.expect(202);
+    let refusal = async |path: &str, body: Value| {
+        let refused = client.post(path, body).await.expect(400);
+        format!("{} {}", text(&refused, "code"), text(&refused, "field"))
+    };
+    for (path, body) in [
+        ("/dlq/purge", json!({"confirm": "purge", "filter": {"command": "mail"}})),
+        ("/dlq/redrive", json!({})),
+        ("/tasks/retry", json!({})),
+        ("/tasks/cancel", json!({"filter": {"command": "mail"}})),
+        ("/queues/mail/purge", json!({"confirm": "mail"})),
+    ] {
+        for (name, value) in [
+            ("ids", json!(null)),
+            ("ids", json!([null])),
+            ("state", json!(null)),
+            ("idempotencyKey", json!("")),
+            ("scheduleId", json!([" "])),
+            ("label", json!([])),
+            ("payloadField", json!([])),
+        ] {
+            let mut body = body.clone();
+            body["filter"][name] = value;
+            assert_eq!(refusal(path, body).await, format!("invalid_filter {name}"), "{path}");
+        }
+        for name in ["filter", "states", "dryRun"] {
+            let mut body = body.clone();
+            body[name] = Value::Null;
+            assert_eq!(refusal(path, body).await, format!("invalid_field {name}"), "{path}");
+        }
+        for name in ["command", "dryRun", "wait"] {
+            assert_eq!(refusal(&format!("{path}?{name}=1"), body.clone()).await, format!("invalid_field {name}"));
+        }
+    }
+    assert_eq!(client.depths("mail").await, [1, 0, 0, 2]);
     server.stop().await;
 }
 
-/// Goal: a request for a dry run in the URL deletes nothing, and other ignored parameters cause a warning.
+/// Goal: only a purge that says so deletes the dead letters of all queues.
 #[tokio::test]
-async fn options_in_the_url_are_not_ignored_silently() {
+async fn a_purge_without_a_condition_needs_all() {
     let server = Running::open().await;
     let client = server.client();
     dead(&client, "mail", 2).await;
-    let refused = client.post("/dlq/purge?dryRun=true", json!({"confirm": "purge"})).await.expect(400);
-    assert_eq!((text(&refused, "code"), text(&refused, "field")), ("invalid_field", "dryRun"));
-    for (path, body, field) in [
-        ("/dlq/purge?command=sms", json!({"dryRun": true}), "command"),
-        ("/dlq/purge?dryRun=true", json!({"dryRun": true}), "dryRun"),
-        ("/dlq/purge?dryRun=false", json!({"confirm": "purge"}), "dryRun"),
+    dead(&client, "sms", 1).await;
+    for (body, code) in [
+        (json!({"confirm": "purge"}), "confirmation_required"),
+        (json!({"confirm": "purge", "filter": {}, "all": false}), "confirmation_required"),
+        (json!({"confirm": "purge", "filter": {"errorContains": "no"}, "all": true}), "invalid_field"),
     ] {
-        let begun = client.post(path, body).await.expect(202);
-        assert_eq!((numbers(&ended(&client, &begun).await), text(&begun["warnings"][0], "field")), ([2, 2, 0], field));
+        let refused = client.post("/dlq/purge", body).await.expect(400);
+        assert_eq!((text(&refused, "code"), text(&refused, "field")), (code, "all"));
+    }
+    for body in [json!({"dryRun": true}), json!({"confirm": "purge", "all": true})] {
+        let begun = client.post("/dlq/purge", body).await.expect(202);
+        assert_eq!(numbers(&ended(&client, &begun).await), [3, 3, 0]);
     }
     server.stop().await;
 }

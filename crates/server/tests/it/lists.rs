@@ -222,7 +222,7 @@ async fn links_contain_the_public_path() {
     let page = client.get("/v1/codeq/tasks?limit=1&consistency=linearizable&wait=30s").await;
     let link = page.header("link").expect("a further page");
     assert!(link.starts_with("</codeq/v1/codeq/tasks?"), "{link}");
-    let begun = client.post("/dlq/purge", json!({"confirm": "purge"})).await;
+    let begun = client.post("/dlq/purge", json!({"confirm": "purge", "all": true})).await;
     let operation = begun.expect(202);
     let expected = format!("/codeq/v1/codeq/operations/{}", text(&operation, "operationId"));
     assert_eq!(begun.header("location"), Some(&*expected));

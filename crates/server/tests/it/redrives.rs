@@ -115,7 +115,7 @@ async fn a_cancelled_batch_bars_its_dead_letters() {
     for dry_run in [true, false] {
         let done = run(&client, "/dlq/redrive", json!({"dryRun": dry_run})).await;
         assert_eq!((numbers(&done), &done["skippedBy"]), ([1, 0, 1], &json!({"batch": 1})));
-        let purged = run(&client, "/dlq/purge", json!({"dryRun": dry_run, "confirm": "purge"})).await;
+        let purged = run(&client, "/dlq/purge", json!({"dryRun": dry_run, "confirm": "purge", "all": true})).await;
         assert_eq!(purged["inBatches"], 1);
     }
     server.stop().await;

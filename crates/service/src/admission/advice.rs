@@ -17,7 +17,7 @@ pub(super) fn remedy(kind: Kind) -> (&'static str, &'static str) {
         ),
         Kind::DeadLetters => (
             "dead letters",
-            "redrive them, or run `codeq dlq purge`, which deletes them with their payloads and errors",
+            "redrive them, or run `codeq dlq purge QUEUE`, which deletes them with their payloads and errors",
         ),
         Kind::Keys => (
             "idempotency keys and their finished tasks",

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::json::{Object, Text};
 use api::v1::WhenFull;
 use api::v1::resources::{CancelMany, Lenient, PurgeDead, PurgeQueue, RedriveMany};
-use api::{ApiResult, Code, Problem};
+use api::{ApiResult, Code, Problem, names};
 use base::Millis;
 use config::settings::Names;
 use queue::bulk::steps::Plan;
@@ -18,7 +18,7 @@ use queue::version::{ALWAYS, V0_5, V0_6, Version, WIDE_FILTER_SINCE};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::bulk::conditions::{Conditions, exclude_all_tasks};
+use crate::bulk::conditions::{Conditions, check_values, exclude_all_tasks};
 use crate::defaults::{Defaults, when_full};
 use crate::error::invalid_body;
 use crate::filter::FilterBuilder;
@@ -34,6 +34,9 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The states of the tasks that a redrive can take.
 const REDRIVE_STATES: [State; 4] = [State::Dead, State::Failed, State::Cancelled, State::Delayed];
 
+/// The fields whose absence makes an operation change more tasks.
+const NARROWING: [&str; 3] = ["filter", "states", "dryRun"];
+
 /// A parsed request.
 #[derive(Debug)]
 pub(super) struct Request {
@@ -44,6 +47,8 @@ pub(super) struct Request {
     pub(super) since: Version,
     /// The name of a condition with an empty list, because of which the request selects no task.
     pub(super) empty_list: Option<String>,
+    /// The field `all` of a purge of dead letters.
+    all: bool,
 }
 
 /// Upper limits for requests.
@@ -69,12 +74,12 @@ pub fn plan_of(operation: &Operation, rate_max: u64) -> ApiResult<Plan> {
     let command = commands.first().filter(|_| *kind == BulkKind::QueuePurge).map(|command| &**command);
     let bounds =
         Bounds { names: Names::Any, rate_max: u64::MAX, default_rate_max: rate_max, delay_max: Millis(u64::MAX) };
-    let plan = Request::read(*kind, tenant, command, request, &bounds)?.plan;
+    let plan = Scope { kind: *kind, tenant, command, bounds: &bounds }.read(&parse_object(request)?)?.plan;
     Ok(Plan { is_checked: operation.details.is_some(), ..plan })
 }
 
 impl Request {
-    /// Parses a request for an operation of this kind. `command` is the queue to purge.
+    /// Parses a new request for an operation of this kind. `command` is the queue to purge.
     pub(super) fn read(
         kind: BulkKind,
         tenant: &Arc<str>,
@@ -82,25 +87,32 @@ impl Request {
         json: &[u8],
         bounds: &Bounds,
     ) -> ApiResult<Request> {
-        let json = parse_object(json)?;
-        let scope = Scope { kind, tenant, command, bounds };
-        match kind {
-            BulkKind::DeadRedrive => scope.redrive(fields_of(&json)?),
-            BulkKind::DeadPurge => scope.purge_dead(fields_of(&json)?),
-            BulkKind::QueuePurge => scope.purge_queue(fields_of(&json)?),
-            BulkKind::Cancel => scope.cancel(fields_of(&json)?),
+        let request = Scope { kind, tenant, command, bounds }.read(&parse_new(json)?)?;
+        let deletes_everything = kind == BulkKind::DeadPurge && request.takes_all && request.plan.commands().is_empty();
+        if request.all && !request.takes_all {
+            return Err(bad("all", "all selects every dead letter, so it cannot have a condition other than queues"));
         }
+        if deletes_everything && !request.all && !request.plan.dry_run {
+            let detail = "the purge has no condition; name a queue in filter, or set all to true to delete the dead \
+                          letters of all queues";
+            return Err(Box::new(Problem::new(Code::ConfirmationRequired, detail).field("all")));
+        }
+        Ok(request)
     }
 
     /// Returns the text to store with the operation. `json` is the text from which this request was read.
     pub(super) fn to_store<'a>(&self, json: Cow<'a, [u8]>) -> ApiResult<Cow<'a, [u8]>> {
-        if self.empty_list.is_none() {
+        let mut request = parse_object(&json)?;
+        let fields = request.as_object_mut().expect("it was parsed as an object");
+        // The field selects nothing, and a leader of 0.6 would fail the operation because of it.
+        let has_all = fields.keys().any(|name| name.eq_ignore_ascii_case("all"));
+        if !has_all && self.empty_list.is_none() {
             return Ok(json);
         }
-        let mut request = parse_object(&json)?;
-        // The filter is the only object in a valid request, however its name is spelled.
-        let fields = request.as_object_mut().into_iter().flat_map(Map::values_mut);
-        fields.filter_map(Value::as_object_mut).for_each(exclude_all_tasks);
+        fields.retain(|name, _| !name.eq_ignore_ascii_case("all"));
+        if let Some(Value::Object(filter)) = fields.get_mut("filter").filter(|_| self.empty_list.is_some()) {
+            exclude_all_tasks(filter);
+        }
         Ok(request.to_string().into_bytes().into())
     }
 }
@@ -116,6 +128,15 @@ struct Scope<'a> {
 type Field<T> = Option<Lenient<T>>;
 
 impl Scope<'_> {
+    fn read(&self, json: &Value) -> ApiResult<Request> {
+        match self.kind {
+            BulkKind::DeadRedrive => self.redrive(fields_of(json)?),
+            BulkKind::DeadPurge => self.purge_dead(fields_of(json)?),
+            BulkKind::QueuePurge => self.purge_queue(fields_of(json)?),
+            BulkKind::Cancel => self.cancel(fields_of(json)?),
+        }
+    }
+
     fn redrive(&self, body: RedriveMany<'_>) -> ApiResult<Request> {
         check_names(&body, body.unknown.as_ref())?;
         let mut request = self.request(body.filter, body.rate, body.dry_run)?;
@@ -153,7 +174,7 @@ impl Scope<'_> {
         check_names(&body, body.unknown.as_ref())?;
         let request = self.request(body.filter, body.rate, body.dry_run)?;
         check_confirmed(&request.plan, body.confirm, "purge")?;
-        Ok(request)
+        Ok(Request { all: flag("all", body.all)?, ..request })
     }
 
     fn purge_queue(&self, body: PurgeQueue<'_>) -> ApiResult<Request> {
@@ -208,7 +229,7 @@ impl Scope<'_> {
             is_checked: true,
         };
         let takes_all = conditions.empty_list.is_none() && conditions.names().all(|name| name == "command");
-        Ok(Request { plan, takes_all, since, empty_list: conditions.empty_list })
+        Ok(Request { plan, takes_all, since, empty_list: conditions.empty_list, all: false })
     }
 
     fn default_rate(&self) -> u64 {
@@ -259,7 +280,7 @@ pub(super) fn with_defaults(json: &[u8], defaults: Defaults) -> ApiResult<Vec<u8
 /// # Errors
 /// `json` is not an object, or names a batch itself.
 pub fn redrive_of_batch(id: &str, json: &[u8]) -> ApiResult<Vec<u8>> {
-    let mut request = parse_object(json)?;
+    let mut request = parse_new(json)?;
     let filter = &mut request["filter"];
     if !(filter.is_object() || filter.is_null()) || filter.get("batchId").is_some() {
         return Err(bad("filter", "filter must be an object without batchId, which the path contains"));
@@ -273,7 +294,7 @@ pub fn redrive_of_batch(id: &str, json: &[u8]) -> ApiResult<Vec<u8>> {
 /// # Errors
 /// `json` is not an object, or its conditions on the state are invalid.
 pub fn redrive_of_tasks(json: &[u8]) -> ApiResult<Vec<u8>> {
-    let mut request = parse_object(json)?;
+    let mut request = parse_new(json)?;
     let take = |name: &str| request.get_mut("filter")?.as_object_mut()?.remove_entry(name);
     let conditions = Conditions::read(["state", "status"].into_iter().filter_map(take).collect())?;
     if let Some(name) = &conditions.empty_list {
@@ -300,6 +321,19 @@ fn with_states(mut request: Value) -> Vec<u8> {
         request["states"] = ["DEAD", "FAILED"].as_slice().into();
     }
     request.to_string().into_bytes()
+}
+
+/// Parses a new request, and refuses a value that has been lost on its way.
+fn parse_new(json: &[u8]) -> ApiResult<Value> {
+    let request = parse_object(json)?;
+    let nulls = request.as_object().into_iter().flatten().filter(|(_, value)| value.is_null());
+    for name in nulls.map(|(name, _)| names::camel_case(name)) {
+        if let Some(field) = NARROWING.into_iter().find(|field| field.eq_ignore_ascii_case(&name)) {
+            return Err(bad(field, &format!("{field} is null; give it a value, or leave it out")));
+        }
+    }
+    request["filter"].as_object().into_iter().try_for_each(check_values)?;
+    Ok(request)
 }
 
 /// Parses a JSON object. An empty text and `null` count as an object without fields.
@@ -426,9 +460,18 @@ mod tests {
         let request = read(BulkKind::DeadRedrive, None, json).expect("it is valid");
         assert_eq!(request.plan.filter.ids, Some(BTreeSet::new()));
         let stored = request.to_store(json.as_bytes().into()).expect("it is valid");
-        let as_older_releases_read_it = String::from_utf8_lossy(&stored).replace("[]", "null");
+        let as_older_releases_read_it = String::from_utf8_lossy(&stored).replace(r#","ids":[]"#, "");
+        assert!(!as_older_releases_read_it.contains("ids"));
         let older = read(BulkKind::DeadRedrive, None, &as_older_releases_read_it).expect("it is valid");
         assert!(older.plan.filter.created.is_some_and(|range| range.is_empty()), "{as_older_releases_read_it}");
+    }
+
+    /// Goal: a stored purge runs as it was accepted, also on a leader that does not know `all`.
+    #[test]
+    fn a_stored_purge_needs_no_field_all() {
+        let json = r#"{"All": true, "confirm": "purge"}"#;
+        let request = read(BulkKind::DeadPurge, None, json).expect("it is valid");
+        assert_eq!(&*request.to_store(json.as_bytes().into()).expect("it is valid"), br#"{"confirm":"purge"}"#);
     }
 
     #[test]

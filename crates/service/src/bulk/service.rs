@@ -45,11 +45,6 @@ pub struct NewOperation<'a> {
 }
 
 impl NewOperation<'_> {
-    /// Returns whether it only counts tasks.
-    pub fn is_dry_run(&self) -> bool {
-        self.request.plan.dry_run
-    }
-
     /// Describes it for the audit trail. Its conditions are left out, because they can contain parts of payloads.
     pub fn summary(&self) -> String {
         let plan = &self.request.plan;

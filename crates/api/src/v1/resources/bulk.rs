@@ -168,6 +168,8 @@ json_object! {
         dry_run: Lenient<bool> = "dryRun",
         /// Must be `purge`, except in a dry run.
         confirm: Lenient<String> = "confirm",
+        /// Must be `true` to delete the dead letters of all queues, without a condition. A dry run does not need it.
+        all: Lenient<bool> = "all",
         ..unknown
     }
 }
