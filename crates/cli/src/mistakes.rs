@@ -7,11 +7,8 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Error};
 
 use crate::output;
-use crate::remote::conflict;
-
-/// The last words of the commands that delete or cancel something.
-const DESTRUCTIVE: [&str; 11] =
-    ["cancel", "cancel-many", "cleanup", "delete", "leave", "purge", "remove", "replace", "restore", "revoke", "skip"];
+use crate::remote::endpoint::{SERVER_VARIABLES, TOKEN_VARIABLES};
+use crate::remote::tokens::variable;
 
 /// The beginning of a command line, its error, and what the user should know.
 const TIPS: [(&[&str], ErrorKind, &str); 3] = [
@@ -56,23 +53,24 @@ fn is_typed(matches: &ArgMatches, id: &str) -> bool {
     matches.ids().any(|known| known == id) && matches.value_source(id) == Some(ValueSource::CommandLine)
 }
 
-/// Stops a command that would delete or cancel at another server than that of its `--profile`, and warns any other.
-/// A profile from `CODEQ_PROFILE` causes only a warning, and only about servers: both variables are defaults.
+/// Refuses `CODEQ_PROFILE` beside a variable for the servers or the token, because either can be the intended one.
 fn check_profile(command: &mut Command, matches: &ArgMatches) -> Result<(), Error> {
     let Ok(Some(name)) = matches.try_get_one::<String>("profile") else { return Ok(()) };
-    let is_flag = is_typed(matches, "profile");
-    let of_servers = conflict::of_servers(name).filter(|_| !is_typed(matches, "endpoints"));
-    let is_destructive = DESTRUCTIVE.contains(&command.get_name()) && !is_typed(matches, "dry_run");
-    if let Some(conflict) = of_servers.as_ref().filter(|_| is_flag && is_destructive) {
-        return Err(command.error(ErrorKind::ArgumentConflict, format!("{conflict}, or choose with --endpoints")));
+    let subjects = [("endpoints", &SERVER_VARIABLES[..]), ("token_file", &TOKEN_VARIABLES[..])];
+    let mut rivals = subjects.into_iter().filter(|(flag, _)| !is_typed(matches, flag)).flat_map(|(_, names)| names);
+    match rivals.find(|rival| variable(rival).is_some()) {
+        Some(rival) if !name.is_empty() && !is_typed(matches, "profile") => {
+            let text = format!("both CODEQ_PROFILE and {rival} are set; unset one, or choose with --profile {name}");
+            Err(command.error(ErrorKind::ArgumentConflict, text))
+        }
+        _ => Ok(()),
     }
-    let of_tokens = conflict::of_tokens(name).filter(|_| is_flag && !is_typed(matches, "token_file"));
-    of_servers.iter().chain(&of_tokens).for_each(|conflict| output::note(&format!("warning: {conflict}")));
-    Ok(())
 }
 
 fn warn_of_dashboard(matches: &ArgMatches) {
-    for url in matches.try_get_many::<String>("endpoints").ok().flatten().into_iter().flatten() {
+    let Ok(typed) = matches.try_get_many::<String>("endpoints") else { return };
+    let urls = typed.map(|urls| Vec::from_iter(urls.cloned()).join(",")).or_else(|| variable("CODEQ_ENDPOINTS"));
+    for url in urls.unwrap_or_default().split(',') {
         let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
         if let Some((server, _)) = format!("{rest}/").split_once("/ui/").filter(|_| !url.starts_with("unix:")) {
             output::note(&format!("warning: {url} looks like a page of the dashboard; the server is {scheme}{server}"));
@@ -80,8 +78,8 @@ fn warn_of_dashboard(matches: &ArgMatches) {
     }
 }
 
-/// Refuses an empty argument that would select something else: a required one, which is a part of a URL, and the server
-/// or the tenant of a command that deletes data.
+/// Refuses an empty argument that would select something else: a required one, which is a part of a URL, a profile,
+/// and the server or the tenant of a command that deletes data.
 fn refuse_empty(command: &mut Command, matches: &ArgMatches) -> Result<(), Error> {
     let typed = || {
         command
@@ -90,7 +88,8 @@ fn refuse_empty(command: &mut Command, matches: &ArgMatches) -> Result<(), Error
     };
     let deletes = typed().any(|arg| arg.get_long() == Some("yes"));
     let selects = |arg: &&Arg| {
-        arg.get_long().map_or(arg.is_required_set(), |flag| deletes && ["endpoints", "tenant"].contains(&flag))
+        let is_source = |flag| flag == "profile" || (deletes && ["endpoints", "tenant"].contains(&flag));
+        arg.get_long().map_or(arg.is_required_set(), is_source)
     };
     let empty = typed()
         .filter(selects)

@@ -28,7 +28,7 @@ pub(crate) fn which_endpoint(args: &WhichEndpointArgs) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let endpoints = args.endpoint.endpoints();
+    let endpoints = args.endpoint.endpoints().unwrap_or_default();
     let spellings = [url.as_str(), url.trim_start_matches("http://")];
     let given = endpoints.iter().find(|given| spellings.contains(&given.trim_end_matches('/')));
     output::data(given.unwrap_or(&url));

@@ -14,25 +14,25 @@ use tls::ClientTls;
 
 use crate::remote::dev_cluster::running;
 use crate::remote::profile;
-use crate::remote::tokens::{Side, Tokens, variable};
+use crate::remote::tokens::{Side, Tokens, non_blank, variable};
 
 /// Help heading of the options that select a server.
 pub(crate) const HEADING: &str = "Server options";
+
+/// The variables that name servers, in the order of their precedence.
+pub(crate) const SERVER_VARIABLES: [&str; 2] = ["CODEQ_ENDPOINTS", "CODEQ_BASE_URL"];
+
+/// The variables that supply a token.
+pub(crate) const TOKEN_VARIABLES: [&str; 4] =
+    ["CODEQ_TOKEN", "CODEQ_PRODUCER_TOKEN", "CODEQ_WORKER_TOKEN", "CODEQ_TOKEN_FILE"];
 
 /// Options that select a server and authenticate the client.
 #[derive(Args, Clone)]
 pub(crate) struct EndpointArgs {
     /// Server URLs, separated by commas; the command uses the first server that responds. Default: the endpoints of the
     /// profile, or else the server on this machine, through the socket in its data directory (unix:PATH) or its HTTP
-    /// port.
-    #[arg(
-        help_heading = HEADING,
-        long,
-        value_name = "URL,…",
-        env = "CODEQ_ENDPOINTS",
-        hide_env_values = true,
-        value_delimiter = ','
-    )]
+    /// port. Environment: `CODEQ_ENDPOINTS`.
+    #[arg(help_heading = HEADING, long, value_name = "URL,…", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Time limit for a response.
     #[arg(
@@ -47,14 +47,17 @@ pub(crate) struct EndpointArgs {
     /// token file of the profile.
     #[arg(help_heading = HEADING, long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Profile with `endpoints` and `token-file`, from profiles.toml in ~/.config/codeq or in CODEQ_CONFIG_DIR.
+    /// Profile with `endpoints` and `token-file`, from profiles.toml in ~/.config/codeq or in CODEQ_CONFIG_DIR. The
+    /// variables for servers and tokens do not apply to a named profile.
     #[arg(help_heading = HEADING, long, value_name = "NAME", env = "CODEQ_PROFILE", hide_env_values = true)]
     profile: Option<String>,
     /// Tenant of the tasks and queues, for operators of the cluster. With `*`, lists of tasks, dead letters and queues
     /// show all tenants. Without a token, the command uses the socket of the server on this machine. Default: the
-    /// tenant of the token, or else all.
-    #[arg(help_heading = HEADING, long = "tenant", value_name = "NAME", env = "CODEQ_TENANT", hide_env_values = true)]
+    /// tenant of the token, or else all. Environment: `CODEQ_TENANT`.
+    #[arg(help_heading = HEADING, long = "tenant", value_name = "NAME")]
     acting_tenant: Option<String>,
+    #[arg(skip = variable("CODEQ_TENANT"))]
+    tenant_variable: Option<String>,
     #[command(flatten)]
     trust: TrustArgs,
     #[arg(skip)]
@@ -146,9 +149,9 @@ impl EndpointArgs {
 
     /// Like [`EndpointArgs::client`], but the client retries a request for `patience`.
     pub(crate) fn client_with_patience(&self, side: Side, patience: Duration) -> Result<Client> {
-        let (mut endpoints, tls) = (self.endpoints(), self.trust.read()?);
+        let (mut endpoints, tls) = (self.endpoints()?, self.trust.read()?);
         let is_socket = |endpoint: &String| endpoint.starts_with(SOCKET_PREFIX);
-        let has_token = self.token_source(side)?.is_some();
+        let has_token = self.has_token(side)?;
         let is_owner = matches!(side, Side::Producer) && self.tenant().is_some() && !has_token;
         if is_owner && endpoints.iter().any(is_socket) {
             endpoints.retain(|endpoint| tls.is_some() || !endpoint.starts_with("https://"));
@@ -166,7 +169,25 @@ impl EndpointArgs {
 
     /// The tenant that the user has named. Requests about the cluster do not send it.
     pub(crate) fn tenant(&self) -> Option<&str> {
-        self.acting_tenant.as_deref().filter(|tenant| !tenant.is_empty())
+        self.acting_tenant.as_deref().or(self.tenant_variable.as_deref()).filter(|tenant| !tenant.is_empty())
+    }
+
+    /// Whether the tenant comes from `--tenant`, and not from the environment.
+    pub(crate) fn has_tenant_flag(&self) -> bool {
+        self.acting_tenant.is_some()
+    }
+
+    /// Whether requests have a token.
+    ///
+    /// # Errors
+    /// The profile cannot be read.
+    pub(crate) fn has_token(&self, side: Side) -> Result<bool> {
+        Ok(self.token_source(side)?.is_some())
+    }
+
+    /// The profile that the user has named. It supplies servers and token together, so their variables do not apply.
+    fn named_profile(&self) -> Option<&str> {
+        self.profile.as_deref().filter(|name| !name.is_empty())
     }
 
     /// The options for the requests of an operator about another tenant.
@@ -184,7 +205,7 @@ impl EndpointArgs {
     /// # Errors
     /// An address or the token is invalid.
     pub(crate) fn operator(&self) -> Result<Client> {
-        let (mut endpoints, tls) = (self.endpoints(), self.trust.read()?);
+        let (mut endpoints, tls) = (self.endpoints()?, self.trust.read()?);
         if tls.is_none() {
             // Another endpoint may work, for example the socket of a server with HTTPS.
             endpoints.retain(|endpoint| !endpoint.starts_with("https://"));
@@ -220,7 +241,7 @@ impl EndpointArgs {
     /// # Errors
     /// The profile cannot be read.
     fn token_source(&self, side: Side) -> Result<Option<Token>> {
-        let profile = profile::read(self.profile.as_deref())?;
+        let profile = profile::read(self.named_profile())?;
         let variable = || std::env::var("CODEQ_TOKEN").ok().filter(|token| !token.is_empty());
         let variable = || variable().or_else(|| Tokens::of_environment().of(side).map(str::to_owned));
         let of_profile = || match profile.token_file {
@@ -229,21 +250,30 @@ impl EndpointArgs {
         };
         let named_file = || std::env::var_os("CODEQ_TOKEN_FILE").filter(|path| !path.is_empty()).map(PathBuf::from);
         let of_environment = || variable().map(Token::Text).or_else(|| named_file().map(Token::File));
-        Ok(self.token_file.clone().map(Token::File).or_else(of_environment).or_else(of_profile))
+        let of_environment = of_environment().filter(|_| self.named_profile().is_none());
+        Ok(self.token_file.clone().map(Token::File).or(of_environment).or_else(of_profile))
     }
 
     /// The server URLs, in the order in which they are tried.
-    pub(crate) fn endpoints(&self) -> Vec<String> {
-        let given: Vec<String> = self.endpoints.iter().filter(|endpoint| !endpoint.is_empty()).cloned().collect();
+    ///
+    /// # Errors
+    /// The profile cannot be read, or it leaves open which server is meant.
+    pub(crate) fn endpoints(&self) -> Result<Vec<String>> {
+        let given: Vec<String> = self.endpoints.iter().filter_map(|url| non_blank(url)).collect();
         if !given.is_empty() {
-            return given;
+            return Ok(given);
         }
-        if let Some(url) = variable("CODEQ_BASE_URL") {
-            return vec![url];
-        }
-        // `token_source` reports an unreadable profile.
-        let of_profile = profile::read(self.profile.as_deref()).unwrap_or_default().endpoints;
-        if of_profile.is_empty() { local_endpoints() } else { of_profile }
+        let of_profile = profile::read(self.named_profile())?.endpoints;
+        let of_environment = SERVER_VARIABLES.into_iter().find_map(|name| Some((name, variable(name)?)));
+        let named = match (of_environment, self.named_profile()) {
+            (Some((_, urls)), None) => urls.split(',').filter_map(non_blank).collect(),
+            (Some((source, _)), Some(name)) if of_profile.is_empty() => bail!(
+                "the profile {name} has no endpoints, and {source} does not apply to a named profile; add them to the \
+                 profile, or use --endpoints"
+            ),
+            _ => of_profile,
+        };
+        Ok(if named.is_empty() { local_endpoints() } else { named })
     }
 }
 

@@ -10,7 +10,6 @@
 //! | `wording` | names flags instead of request fields in error messages |
 
 pub(crate) mod codeq_profile;
-pub(crate) mod conflict;
 pub(crate) mod dev_cluster;
 pub(crate) mod endpoint;
 pub(crate) mod event_stream;

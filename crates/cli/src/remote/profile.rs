@@ -1,4 +1,4 @@
-//! Profiles: the servers and the token that commands use if neither a flag nor an environment variable sets them.
+//! Profiles: the servers and the token of a command, under a name.
 //!
 //! A file `profiles.toml` in the folder `codeq` of the user's configuration (`$XDG_CONFIG_HOME`, else `~/.config`), or
 //! in the folder that the variable CODEQ_CONFIG_DIR names, has a table for each:

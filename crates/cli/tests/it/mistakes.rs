@@ -15,62 +15,51 @@ fn said(server: &MemoryServer, line: &str) -> String {
     end.output.trim_end().to_owned()
 }
 
-/// Goal: `--profile staging` deletes nothing at the server of the environment, and other commands say where they act.
+/// Goal: a named profile decides the server, or the command is refused. It never acts at that of the environment.
 #[test]
-fn a_profile_that_the_environment_overrides_deletes_nothing() {
+fn variables_do_not_override_a_named_profile() {
     let [production, staging] = [(); 2].map(|()| MemoryServer::start(&[]));
     let folder = tempfile::tempdir().unwrap();
-    let profiles =
-        format!("[staging]\nendpoints = ['{}']\n[same]\nendpoints = ['{}/']\n", staging.url(), production.url());
+    let profiles = format!("[staging]\nendpoints = ['{}']\n[nowhere]\n", staging.url());
     std::fs::write(folder.path().join("profiles.toml"), profiles).unwrap();
     let environment = [("CODEQ_ENDPOINTS", production.url()), ("CODEQ_CONFIG_DIR", folder.path().to_str().unwrap())];
-    let with_both = |line: &str| run(&Vec::from_iter(line.split(' ')), &environment);
+    let with =
+        |line: &str, more: &[(&str, &str)]| run(&Vec::from_iter(line.split(' ')), &[&environment[..], more].concat());
+    let ready = || [&production, &staging].map(|server| said(server, "queue get mail --field ready"));
 
-    let created = with_both("task create mail 1 --profile staging");
-    assert!(created.status == Some(0) && created.output.contains("warning: CODEQ_ENDPOINTS"), "{created:?}");
-    for line in ["queue purge mail --yes", "task cancel-many mail", "queue delete mail --yes", "schedule delete mail x"]
-    {
-        let stopped = with_both(&format!("{line} --profile staging"));
-        assert!(stopped.status == Some(2) && stopped.output.contains("overrides the servers"), "{line}: {stopped:?}");
+    said(&production, "task create mail 1");
+    assert_eq!(with("task create mail 1 --profile staging", &[]).status, Some(0));
+    assert_eq!(ready(), ["1", "1"]);
+    assert_eq!(with("queue purge mail --yes --profile staging", &[("CODEQ_PROFILE", "nowhere")]).status, Some(0));
+    for (line, more, reason) in [
+        ("", &[("CODEQ_PROFILE", "staging")][..], "both CODEQ_PROFILE and CODEQ_ENDPOINTS are set"),
+        (" --profile nowhere", &[], "the profile nowhere has no endpoints"),
+        (" --profile=", &[], "is empty"),
+    ] {
+        let refused = with(&format!("queue purge mail --yes{line}"), more);
+        assert!(refused.status != Some(0) && refused.output.contains(reason), "{refused:?}");
     }
-    assert_eq!(said(&production, "queue get mail --field ready"), "1");
-    let by_variable =
-        run(&["queue", "purge", "mail", "--yes"], &[&environment[..], &[("CODEQ_PROFILE", "staging")]].concat());
-    assert!(
-        by_variable.status == Some(0) && by_variable.output.contains("warning: CODEQ_ENDPOINTS"),
-        "{by_variable:?}"
-    );
-    for choice in ["--profile same", &format!("--profile staging --endpoints {}", production.url())] {
-        let purged = with_both(&format!("queue purge mail --yes {choice}"));
-        assert!(purged.status == Some(0) && !purged.output.contains("overrides"), "{choice}: {purged:?}");
-    }
+    assert_eq!(ready(), ["1", "0"]);
+    let by_flag = format!("queue purge mail --yes --endpoints {}", production.url());
+    assert_eq!(with(&by_flag, &[("CODEQ_PROFILE", "staging")]).status, Some(0));
+    assert_eq!(ready(), ["0", "0"]);
     production.stop();
     staging.stop();
 }
 
-/// Goal: `--profile staging` does not silently use the token of another tenant from the environment.
+/// Goal: the refusal of a purge with a lost condition names the flag.
 #[test]
-fn a_token_that_the_environment_overrides_gets_a_warning() {
+fn a_purge_without_a_condition_names_the_flag() {
     let server = MemoryServer::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    let token_file = folder.path().join("token");
-    std::fs::write(&token_file, "own\n").unwrap();
-    let profile = format!("[staging]\nendpoints = ['{}']\ntoken-file = '{}'\n", server.url(), token_file.display());
-    std::fs::write(folder.path().join("profiles.toml"), profile).unwrap();
-    let with = |variable, token, line: &str| {
-        let line = format!("{line} --profile staging");
-        let environment = [(variable, token), ("CODEQ_CONFIG_DIR", folder.path().to_str().unwrap())];
-        run(&Vec::from_iter(line.split(' ')), &environment)
-    };
-    let purge = "queue purge mail --yes";
-    for variable in ["CODEQ_TOKEN", "CODEQ_PRODUCER_TOKEN", "CODEQ_TOKEN_FILE"] {
-        let warned = with(variable, "other", purge);
-        assert!(warned.output.contains(&format!("warning: {variable} overrides the token")), "{warned:?}");
+    for (line, reason) in [
+        ("dlq purge --yes", "name a queue, or add --all"),
+        ("dlq purge mail --idempotency-key= --yes", "--idempotency-key has no value"),
+        ("dlq purge --all --error-contains timeout --yes", "--all selects every dead letter"),
+    ] {
+        let refused = at(&server, line);
+        assert!(refused.status != Some(0) && refused.output.contains(reason), "{line}: {refused:?}");
     }
-    for (token, line) in [("own", purge), ("other", &format!("{purge} --token-file {}", token_file.display()))] {
-        let purged = with("CODEQ_TOKEN", token, line);
-        assert!(purged.status != Some(2) && !purged.output.contains("overrides"), "{purged:?}");
-    }
+    assert_eq!(said(&server, "dlq purge --all --yes --field state"), "SUCCEEDED");
     server.stop();
 }
 

@@ -292,7 +292,7 @@ fn a_repeated_key_is_pointed_out() {
     server.stop();
 }
 
-/// Goal: a profile sets the endpoints and the token. Environment variables and flags override it.
+/// Goal: a profile sets the endpoints and the token. Flags override it.
 #[test]
 fn a_profile_says_which_servers() {
     let server = MemoryServer::start(&[]);
