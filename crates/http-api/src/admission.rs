@@ -15,18 +15,19 @@ use transport::Source;
 use crate::audit::Audit;
 use crate::call::named_tenant;
 use crate::compat::dialect::action_with_role;
+use crate::context::Context;
 use crate::credentials::{Token, check_is_dashboard, is_from_dashboard};
 use crate::route::Matched;
-use crate::state::HttpState;
 
 /// Authenticates a request, checks its rights, and takes a token from its rate limit. Returns its action too.
 pub(super) async fn admit(
-    state: &HttpState,
+    ctx: &Context,
     audit: &Audit,
     matched: &Matched<'_>,
     head: &Parts,
     from: Source,
 ) -> ApiResult<(Arc<Principal>, Action)> {
+    let state = &*ctx.state;
     let settings = &state.settings;
     let changes = !matches!(head.method, Method::GET | Method::HEAD);
     let action = match matched.route.action {
@@ -67,6 +68,10 @@ pub(super) async fn admit(
         }
         let detail = "only the usage and the lists of tasks, dead letters and queues show all tenants; name one tenant";
         return Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")));
+    }
+    // An operator's token also has a tenant of its own, which is rarely the one that the operator has in mind.
+    if matched.route.is_destructive && tenant.is_none() && principal.may(Action::Operate) && !state.auth.is_open() {
+        Box::pin(ctx.service.queues.tenants.check_is_only(&principal.tenant)).await?;
     }
     if settings.read_only && matched.changes_the_cluster() {
         let detail = "this node accepts no cluster actions (readOnly); use another node";

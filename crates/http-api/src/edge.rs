@@ -136,7 +136,7 @@ impl Edge {
         if !is_archive && !matched.is_result() {
             limit.check(&head.headers)?;
         }
-        let (principal, action) = admit(state, &self.audit, &matched, &head, from).await?;
+        let (principal, action) = admit(&self.ctx, &self.audit, &matched, &head, from).await?;
         let dialect = dialect::of(settings.http.dialect, &head.headers)?;
         let (warnings, object) = (Warnings::default(), OnceLock::new());
         let mut call = Call { head, body: Bytes::new(), principal, action, dialect, from, warnings, object };

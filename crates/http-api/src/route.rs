@@ -34,6 +34,8 @@ pub(crate) struct Route {
     pub(crate) action: Action,
     /// Whether it accepts `tenant=*`, with which an operator of the cluster reads all tenants together.
     pub(crate) is_of_all_tenants: bool,
+    /// Whether it deletes or cancels what it selects by a name or a condition, which can match in any tenant.
+    pub(crate) is_destructive: bool,
     /// Whether its body can have payloads, results or errors. Then `limits.maxBodyBytes` replaces
     /// [`SMALL_BODY_BYTES_MAX`].
     pub(crate) has_large_body: bool,
@@ -98,6 +100,7 @@ impl Route {
             path,
             action,
             is_of_all_tenants: false,
+            is_destructive: false,
             has_large_body: false,
             audited: None,
             quota: None,
@@ -117,6 +120,10 @@ impl Route {
 
     pub(crate) fn of_all_tenants(self) -> Route {
         Route { is_of_all_tenants: true, ..self }
+    }
+
+    pub(crate) fn destructive(self) -> Route {
+        Route { is_destructive: true, ..self }
     }
 
     pub(crate) fn large_body(self) -> Route {

@@ -34,6 +34,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(clean_up(&ctx.service.bulk, call))
         })
         .named("cleanUpTasks", "Delete ended tasks before the server does")
+        .destructive()
         .audited("ended tasks")
         .quota(Quota::BulkOperation)
         .may_take::<CleanupBody<'_>>()

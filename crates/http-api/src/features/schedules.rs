@@ -53,6 +53,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(delete(&ctx.service.schedules, &ctx.redirects, call, path))
         })
         .named("deleteSchedule", "Delete a schedule")
+        .destructive()
         .audited("schedule")
         .responds(204, ResponseBody::Nothing),
         Route::new(Method::POST, PAUSE, Action::Manage, |ctx, call, path| {

@@ -39,6 +39,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(clean_up(ctx, call))
         })
         .named("cleanUpValues", "Delete values before they expire")
+        .destructive()
         .audited("values")
         .takes::<CleanUpValuesBody<'_>>()
         .returns::<ValuesCleanedUp>(200),

@@ -49,6 +49,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(delete(&ctx.service.queues, &ctx.redirects, call, command))
         })
         .named("deleteQueue", "Delete an empty queue")
+        .destructive()
         .audited("queue")
         .responds(204, ResponseBody::Nothing),
     ]

@@ -54,6 +54,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(delete(&ctx.service.queues.policies, &ctx.redirects, call, command))
         })
         .named("deleteTopic", "Delete the policy of a queue")
+        .destructive()
         .audited("policy")
         .query(&["deletionPolicy", "ifMatch"])
         .responds(204, ResponseBody::Nothing),

@@ -44,6 +44,18 @@ impl Tenants {
         }))
     }
 
+    /// Refuses an operator's deletion that names no tenant, unless the cluster has no other tenant than `own`.
+    pub async fn check_is_only(&self, own: &str) -> ApiResult<()> {
+        if self.list(&ReadOptions::default()).await?.value.tenants.iter().all(|tenant| tenant.tenant_id == own) {
+            return Ok(());
+        }
+        let detail = format!(
+            "the cluster has other tenants than {own}, and the token can delete in all of them; name the tenant with \
+             the header Codeq-Tenant"
+        );
+        Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")))
+    }
+
     /// Reads the limits of a tenant.
     pub async fn limits(&self, tenant: &str, options: &ReadOptions) -> ApiResult<Observed<v1::TenantLimits>> {
         check_tenant(tenant)?;
