@@ -54,3 +54,4 @@ mod worker;
 mod worker_processes;
 mod worker_url;
 mod workflows;
+mod wrong_tenant;

@@ -43,7 +43,8 @@ pub(super) fn convert(path: &Path) -> anyhow::Result<Option<InputFile>> {
         output::note(&format!("warning: a dead letter {what}: {effect} ({count})"));
     }
     let converted = InputFile::temporary()?;
-    let mut writer = Writer::create(converted.path(), FORMAT_ALL)?;
+    let only = tenants.keys().next().filter(|name| tenants.len() == 1 && !name.is_empty());
+    let mut writer = Writer::create(converted.path(), FORMAT_ALL, only.cloned())?;
     for (name, places) in &tenants {
         if tenants.len() > 1 {
             writer.write(&Line::Tenant { name: name.clone() })?;

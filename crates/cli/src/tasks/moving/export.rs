@@ -58,11 +58,12 @@ pub(crate) fn export(args: &ExportArgs) -> ExitCode {
     conclude(async {
         let client = if args.all_tenants { args.endpoint.operator()? } else { args.endpoint.client(Side::Producer)? };
         let tenants = if args.all_tenants { Some(list_tenants(&client).await?) } else { None };
+        let tenant = if args.all_tenants { None } else { Some(readable_tenant(&client, &args.queues).await?) };
         let format = if args.all_tenants || args.dead_letters { FORMAT_ALL } else { FORMAT_LIVE };
         if is_stdout(&args.file) {
-            return write_file(&client, args, tenants, Writer::begin(stdout()?, format)?).await;
+            return write_file(&client, args, tenants, Writer::begin(stdout()?, format, tenant)?).await;
         }
-        let file = Writer::create(&args.file, format)?;
+        let file = Writer::create(&args.file, format, tenant)?;
         let _notice = Notice::new(format!("{} is incomplete; delete it and repeat the command", args.file.display()));
         let written = write_file(&client, args, tenants, file).await;
         if written.is_err() {
@@ -143,38 +144,27 @@ struct OwnQuota {
     own: Fields,
 }
 
-/// Refuses a token whose lists would lack exported queues, or their payloads. `queues` is empty for all.
-async fn check_reads_all(client: &Client, queues: &[String]) -> Result<(), CommandError> {
-    let answer = match client.send(AnyRequest::get("/v1/codeq/whoami")).await {
-        // The oldest servers have neither this route nor such tokens.
-        Err(Error::Refused(refusal)) if refusal.status == 404 => return Ok(()),
-        answer => answer?,
-    };
-    let rights: Whoami<String> = answer.json()?;
-    let readable = if answer.json::<Members>()?.contains_key("readableQueues") {
-        Some(rights.readable_queues)
-    } else if rights.roles.first().is_some_and(|role| role == "observer") {
-        Some(Vec::new())
+/// Returns the tenant of `client`. Refuses a token whose lists would lack exported queues, or their payloads. `queues`
+/// is empty for all.
+async fn readable_tenant(client: &Client, queues: &[String]) -> Result<String, CommandError> {
+    let Whoami::<String> { tenant_id, readable_queues: own, .. } = rights(client).await?;
+    let reads_all = own == ["*"] || !queues.is_empty() && queues.iter().all(|queue| own.contains(queue));
+    // Without a tenant, the lists that follow are refused with the reason.
+    if reads_all || tenant_id.is_empty() {
+        return Ok(tenant_id);
+    }
+    let why = if own.is_empty() {
+        "a token with the role observer cannot export, because it cannot read payloads".into()
     } else {
-        // Up to version 0.4, the event types of any token narrow its lists.
-        Some(rights.event_types).filter(|names| !names.is_empty())
-    };
-    let why = match readable {
-        None => return Ok(()),
-        Some(own) if own == ["*"] || !queues.is_empty() && queues.iter().all(|queue| own.contains(queue)) => {
-            return Ok(());
-        }
-        // The lists that follow are refused with the reason.
-        Some(_) if rights.tenant_id.is_empty() => return Ok(()),
-        Some(own) if own.is_empty() => {
-            "a token with the role observer cannot export, because it cannot read payloads".into()
-        }
-        Some(own) => format!(
-            "the token reads only the queues {}; use a token for all queues, or name some with --queue",
-            own.join(", ")
-        ),
+        let own = own.join(", ");
+        format!("the token reads only the queues {own}; use a token for all queues, or name some with --queue")
     };
     Err(anyhow::anyhow!(why).into())
+}
+
+/// Returns the rights of the token of `client`.
+pub(super) async fn rights(client: &Client) -> Result<Whoami<String>, CommandError> {
+    Ok(client.send(AnyRequest::get("/v1/codeq/whoami")).await?.json()?)
 }
 
 /// The export of one tenant.
@@ -185,7 +175,6 @@ struct Export<'a> {
 
 impl Export<'_> {
     async fn write(&self, file: &mut Writer) -> Result<(), CommandError> {
-        check_reads_all(self.client, &self.args.queues).await?;
         let queues = self.queues().await?;
         let policies = self.list::<Topic>("/v1/codeq/admin/topics", "topics", |topic| &topic.topic_name).await?;
         let schedules = self

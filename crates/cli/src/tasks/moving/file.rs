@@ -2,7 +2,7 @@
 //!
 //! Payloads are stored as strings with their JSON text. They keep their exact bytes that way, including line breaks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,7 +18,7 @@ use serde_json::value::RawValue;
 use crate::output;
 use crate::tasks::records::decode::{Text, Unmarked};
 
-/// The version of the format of a file with the live work of one tenant. Every release reads it.
+/// The version of the format of a file with the live work of one tenant.
 pub(super) const FORMAT_LIVE: u32 = 1;
 
 /// The version of the format of a file that can also have dead letters, retries and tenants.
@@ -31,17 +31,36 @@ pub(super) type Fields = BTreeMap<String, Value>;
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "camelCase", deny_unknown_fields)]
 pub(super) enum Line {
-    Begin { format: u32 },
+    Begin {
+        format: u32,
+        // The tenant of the export. Absent if `Tenant` lines follow, and in the files of releases up to 0.6.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        tenant: Option<String>,
+    },
     // The following lines belong to this tenant.
-    Tenant { name: String },
-    Pause { queue: String, reason: String },
+    Tenant {
+        name: String,
+    },
+    Pause {
+        queue: String,
+        reason: String,
+    },
     Task(Task),
-    Policy { queue: String, policy: Fields },
+    Policy {
+        queue: String,
+        policy: Fields,
+    },
     DeadLetter(Task),
     Schedule(Schedule),
-    Limits { tenant: String, kind: LimitKind, values: Fields },
+    Limits {
+        tenant: String,
+        kind: LimitKind,
+        values: Fields,
+    },
     // The files of version 0.4 have no counts.
-    End { counts: Option<LineCounts> },
+    End {
+        counts: Option<LineCounts>,
+    },
 }
 
 /// The limits and quotas of a tenant.
@@ -190,15 +209,15 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Begins a new file, which only its owner can read.
-    pub(super) fn create(path: &Path, format: u32) -> anyhow::Result<Writer> {
+    pub(super) fn create(path: &Path, format: u32, tenant: Option<String>) -> anyhow::Result<Writer> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path);
-        Writer::begin(file.with_context(|| format!("cannot create {}", path.display()))?, format)
+        Writer::begin(file.with_context(|| format!("cannot create {}", path.display()))?, format, tenant)
     }
 
     /// Begins an export in an open file or a pipe.
-    pub(super) fn begin(file: File, format: u32) -> anyhow::Result<Writer> {
+    pub(super) fn begin(file: File, format: u32, tenant: Option<String>) -> anyhow::Result<Writer> {
         let mut writer = Writer { file: BufWriter::new(file), format, counts: LineCounts::default() };
-        writer.write(&Line::Begin { format })?;
+        writer.write(&Line::Begin { format, tenant })?;
         Ok(writer)
     }
 
@@ -240,7 +259,10 @@ pub(super) type QueueName = (Option<String>, String);
 /// What an import must know of a file before its first request.
 #[derive(Default)]
 pub(super) struct Outline {
+    /// Whether the file is of several tenants, or of a whole cluster. Then each line keeps its tenant.
     pub(super) has_tenants: bool,
+    /// The tenants that have lines. `None` stands for lines whose tenant the file does not name.
+    pub(super) sources: BTreeSet<Option<String>>,
     /// The part of a policy that must precede the tasks of its queue.
     pub(super) early_policies: BTreeMap<QueueName, Fields>,
 }
@@ -250,12 +272,12 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
     let name = path.display();
     let mut lines = read(path)?;
     ensure!(path.is_file(), "{name} is not a regular file; the import reads it twice");
-    match lines.next().transpose()? {
-        Some(Line::Begin { format: FORMAT_LIVE | FORMAT_ALL }) => {}
-        Some(Line::Begin { format }) => bail!("{name} has format {format}; use the program that exported it"),
+    let mut tenant = match lines.next().transpose()? {
+        Some(Line::Begin { format: FORMAT_LIVE | FORMAT_ALL, tenant }) => tenant,
+        Some(Line::Begin { format, .. }) => bail!("{name} has format {format}; use the program that exported it"),
         _ => bail!("{name} is not the file of an export"),
-    }
-    let (mut counts, mut has_ended, mut outline, mut tenant) = (LineCounts::default(), false, Outline::default(), None);
+    };
+    let (mut counts, mut has_ended, mut outline) = (LineCounts::default(), false, Outline::default());
     for line in lines {
         let line = line?;
         if let Line::End { counts: Some(exported) } = &line {
@@ -270,7 +292,11 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
         }
         counts.add(&line);
         has_ended = matches!(line, Line::End { .. });
+        if !matches!(line, Line::Begin { .. } | Line::Tenant { .. } | Line::Limits { .. } | Line::End { .. }) {
+            outline.sources.insert(tenant.clone());
+        }
         match line {
+            Line::Begin { tenant: named, .. } => tenant = named,
             Line::Tenant { name } => (outline.has_tenants, tenant) = (true, Some(name)),
             Line::End { .. } => tenant = None,
             Line::Policy { queue, policy } => {
@@ -280,6 +306,9 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
         }
     }
     ensure!(has_ended, "{name} is incomplete: its last line is missing; export again");
+    outline.has_tenants |= outline.sources.len() > 1;
+    let is_mixed = outline.has_tenants && outline.sources.contains(&None);
+    ensure!(!is_mixed, "a part of {name} does not name its tenant; import that part separately, with --tenant");
     Ok(outline)
 }
 

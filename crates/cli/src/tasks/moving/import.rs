@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::anyhow;
 use clap::Args;
 use client::{AnyRequest, Client, Error, Repeat, path_segment};
 use serde::Serialize;
@@ -23,13 +22,14 @@ use crate::remote::tokens::Side;
 use crate::tasks::call::{CommandError, conclude, print_warnings};
 use crate::tasks::moving::dashboard_export;
 use crate::tasks::moving::delivery::{Delivery, Kind, TaskCounts};
-use crate::tasks::moving::export::ALL_TENANTS;
+use crate::tasks::moving::destination;
 use crate::tasks::moving::file::{self, Fields, Line, LineCounts, Outline, QueueName, Schedule, Task};
 use crate::tasks::moving::position::{Mark, Position, Prefix};
 
 #[derive(Args)]
 pub(crate) struct ImportArgs {
-    /// File that `codeq export` has written, the dashboard's export of dead letters, or `-` for standard input.
+    /// File that `codeq export` has written, the dashboard's export of dead letters, or `-` for standard input. Its
+    /// tasks keep their tenant, unless --tenant names another one.
     file: PathBuf,
     #[command(flatten)]
     endpoint: EndpointArgs,
@@ -40,15 +40,14 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
         let input = InputFile::named(&args.file)?;
         let converted = dashboard_export::convert(input.path())?;
         let input = converted.as_ref().unwrap_or(&input);
-        let Outline { has_tenants, early_policies } = file::check(input.path())?;
-        if let Some(tenant) = args.endpoint.tenant().filter(|tenant| has_tenants && *tenant != ALL_TENANTS) {
-            let advice = "remove --tenant and CODEQ_TENANT, or export only that tenant";
-            return Err(anyhow!("the file names its tenants, so it cannot be imported into {tenant}; {advice}").into());
-        }
-        let client = if has_tenants { args.endpoint.operator()? } else { args.endpoint.client(Side::Producer)? };
+        let outline = file::check(input.path())?;
+        let endpoint = destination::choose(&args.endpoint, &outline).await?;
+        let Outline { has_tenants, early_policies, .. } = outline;
+        let client = if has_tenants { endpoint.operator()? } else { endpoint.client(Side::Producer)? };
         let _notice = Notice::new("the import is incomplete; repeat the command, it creates no duplicates".into());
         let mut import = Import {
-            endpoint: &args.endpoint,
+            endpoint: &endpoint,
+            has_tenants,
             tenant: None,
             unnamed: client.clone(),
             client,
@@ -78,10 +77,12 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
 
 struct Import<'a> {
     endpoint: &'a EndpointArgs,
+    /// See [`Outline::has_tenants`].
+    has_tenants: bool,
     /// The tenant that the file has named last, and the client for it.
     tenant: Option<String>,
     client: Client,
-    /// The client for lines outside of a tenant.
+    /// The client for a file of one tenant, and for lines outside of a tenant.
     unnamed: Client,
     delivery: Delivery,
     /// See [`Outline::early_policies`]. A queue leaves the map at its first task.
@@ -150,7 +151,7 @@ impl Import<'_> {
 
     async fn apply(&mut self, line: Line) -> Result<(), CommandError> {
         match line {
-            Line::Begin { .. } => {}
+            Line::Begin { tenant, .. } => self.enter_tenant(tenant)?,
             Line::End { .. } => self.enter_tenant(None)?,
             Line::Tenant { name } => {
                 self.enter_tenant(Some(name))?;
@@ -191,12 +192,12 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Sends the following requests for `tenant`, or else for the tenant of the command.
+    /// Sends the following requests for the lines of `tenant`.
     fn enter_tenant(&mut self, tenant: Option<String>) -> anyhow::Result<()> {
         if tenant != self.tenant {
             self.client = match &tenant {
-                Some(name) => self.endpoint.for_tenant(name).client(Side::Producer)?,
-                None => self.unnamed.clone(),
+                Some(name) if self.has_tenants => self.endpoint.for_tenant(name).client(Side::Producer)?,
+                _ => self.unnamed.clone(),
             };
             self.tenant = tenant;
         }

@@ -1,11 +1,13 @@
 //! `codeq export` and `codeq import`: move the work of one tenant or of all to another cluster, through the API.
 //!
 //! `file` defines the lines of the file. The export decides everything: `queue_export` the order of the tasks, and
-//! `source_task` their fields. The import sends the lines in their order: `delivery` has its requests for tasks, and
-//! `position` lets it continue after an interruption. `dashboard_export` converts the dashboard's file of dead letters.
+//! `source_task` their fields. The import sends the lines in their order: `destination` chooses the tenant, `delivery`
+//! has the requests for tasks, and `position` lets it continue after an interruption. `dashboard_export` converts the
+//! dashboard's file of dead letters.
 
 mod dashboard_export;
 mod delivery;
+mod destination;
 mod export;
 mod file;
 mod import;
