@@ -2,7 +2,7 @@
 import { request } from "./http";
 import { allows, me } from "./live";
 import type { PermissionName } from "./names";
-import { ALL_TENANTS, addressedTenant } from "./router";
+import { ALL_TENANTS, addressedTenant, chosenTenant } from "./router";
 import type { Permission, Whoami } from "./types";
 
 /** Whether the token administers every tenant. */
@@ -17,6 +17,10 @@ export const choosesTenant = (): boolean => isOperator() || me.value?.tenants !=
 /** Whether lists show all tenants: an operator has chosen that, or has no tenant and has chosen none. */
 export const isAllTenants = (): boolean =>
   isOperator() && (addressedTenant === ALL_TENANTS || me.value?.tenantId === "");
+
+/** The tenant whose tasks the pages show, unless they show all. */
+export const shownTenant = (): string | undefined =>
+  isAllTenants() ? undefined : (chosenTenant ?? me.value?.tenantId);
 
 /** Whether the samples count what the lists show. They count the tenant of the token, or all tenants if it has none. */
 export const samplesFit = (): boolean => isAllTenants() === (me.value?.tenantId === "");

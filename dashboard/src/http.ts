@@ -81,8 +81,8 @@ export const onRefused: { call: (problem: Problem) => Promise<boolean> } = { cal
 export function urlOf(path: string, query: Query = {}): string {
   const url = new URL(`../${path}`, document.baseURI);
   // Only some lists accept all tenants, and ask for them in `query`.
-  if (chosenTenant !== undefined && !path.startsWith("cluster/")) url.searchParams.set("tenant", chosenTenant);
-  for (const [name, value] of Object.entries(query)) {
+  const tenant = query.tenant ?? (path.startsWith("cluster/") ? undefined : chosenTenant);
+  for (const [name, value] of Object.entries({ ...query, tenant })) {
     if (value === undefined || value === "") continue;
     for (const one of typeof value === "object" ? value : [value]) url.searchParams.append(name, String(one));
   }

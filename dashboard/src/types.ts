@@ -2298,6 +2298,8 @@ export interface components {
     };
     /** @description The deletion of many dead letters. */
     PurgeDead: {
+      /** @description Must be `true` to delete the dead letters of all queues, without a condition. A dry run does not need it. */
+      all?: boolean | null;
       /** @description Must be `purge`, except in a dry run. */
       confirm?: string | null;
       /** @description Whether only to count the tasks. */

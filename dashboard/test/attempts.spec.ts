@@ -99,7 +99,7 @@ test("see and drain worker processes", async ({ dashboard, cluster }) => {
 
   await one.getByRole("button", { name: "Drain" }).click();
   const dialog = dashboard.getByRole("dialog");
-  await expect(await commandIn(dialog)).toContainText("codeq worker drain web-7:71 --endpoints");
+  await expect(await commandIn(dialog)).toContainText("codeq worker drain web-7:71 --tenant acme --endpoints");
   await dialog.getByRole("button", { name: "Drain" }).click();
   await expect(one).toContainText("Draining");
   await report("result", { status: "COMPLETED", result: {} });

@@ -140,7 +140,7 @@ test("redrive and cancel a batch", async ({ dashboard, cluster }) => {
   await expect(heading(dashboard, "again Running")).toBeVisible();
 
   await dashboard.getByRole("button", { name: "Cancel" }).click();
-  await expect(await commandIn(dialog)).toContainText(`codeq batch cancel ${id} --endpoints`);
+  await expect(await commandIn(dialog)).toContainText(`codeq batch cancel ${id} --tenant acme --endpoints`);
   await dialog.getByRole("button", { name: "Cancel the batch" }).click();
   await expect(heading(dashboard, "again Cancelled")).toBeVisible();
   await expect(row(dashboard, "second")).toContainText("never started");

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 
 import type { Task } from "../src/types";
 import { type Cluster, TOKENS } from "./support/cluster.ts";
-import { create, expect, open, test, work } from "./support/dashboard.ts";
+import { commandIn, create, expect, open, test, work } from "./support/dashboard.ts";
 import { call } from "./support/traffic.ts";
 
 /** Creates dead letters and returns their ids. */
@@ -35,6 +35,25 @@ test("redrive one dead letter, export and delete the others", async ({ dashboard
   await dialog.getByRole("button", { name: "Delete 2 tasks" }).click();
   await dialog.getByRole("button", { name: "Start now" }).click();
   await expect(dialog).toContainText("2 tasks deleted");
+});
+
+/** Goal: the deletion of all dead letters says so, in its request and in its command, and both name the tenant. */
+test("delete the dead letters of all queues", async ({ dashboard, cluster }) => {
+  await deadLetters(cluster, "test.all", 1);
+  // The other tests need their dead letters, so the server only counts.
+  await dashboard.route(/dlq\/purge/, (route) =>
+    route.continue({ postData: { ...(route.request().postDataJSON() as object), dryRun: true } }),
+  );
+  await open(dashboard, cluster.url, "dead?errorContains=", "Dead letters");
+  await dashboard.getByRole("button", { name: "Delete all" }).click();
+  const dialog = dashboard.getByRole("dialog");
+  await expect(await commandIn(dialog)).toContainText(/codeq dlq purge --yes --all .*--tenant acme/);
+  await dialog.getByLabel(/to confirm/).fill("purge");
+  await dialog.getByRole("button", { name: /^Delete \d/ }).click();
+  const sent = dashboard.waitForRequest(/dlq\/purge\?tenant=acme$/);
+  await dialog.getByRole("button", { name: "Start now" }).click();
+  expect((await sent).postDataJSON()).toMatchObject({ all: true, confirm: "purge" });
+  await expect(dialog).toContainText("Finished");
 });
 
 /** Goal: an operator finds a dead letter by its type, and reads its stack trace as it was sent, also on a phone. */

@@ -35,7 +35,7 @@ test("edit the policy of a queue @quick", async ({ dashboard, cluster }) => {
   await expect(dialog.getByLabel("Changes")).toContainText("First delay2s → 1m30s");
   await dialog.getByText("Command", { exact: true }).click();
   await expect(dialog.getByLabel("Command", { exact: true })).toContainText(
-    "codeq queue policy set test.limited --max-pending 2 --backoff linear --backoff-base 1m30s --endpoints",
+    "codeq queue policy set test.limited --max-pending 2 --backoff linear --backoff-base 1m30s --tenant acme --endpoints",
   );
   await dialog.getByRole("button", { name: "Save" }).click();
   await expect(limits).toContainText("1 of 2");

@@ -41,13 +41,14 @@ function retryOf(filter: Chosen, states: readonly string[]): Pick<Bulk, "path" |
 
 export function deleteDead(what: string, filter: Chosen): void {
   const dead = without(filter, "state");
+  const isAll = Object.keys(dead).length === 0;
   openBulk({
     title: `Delete ${what}`,
     action: "Delete",
     done: "deleted",
     path: "v1/codeq/dlq/purge",
-    body: { filter: bodyOf(dead) },
-    command: `codeq dlq purge --yes${flagsOf(dead)}`,
+    body: isAll ? { all: true } : { filter: bodyOf(dead) },
+    command: `codeq dlq purge --yes${isAll ? " --all" : flagsOf(dead)}`,
     confirm: "purge",
   });
 }

@@ -10,7 +10,20 @@ import { ALL_TENANTS, actIn, to } from "../router";
 import { type Resource, useResource } from "../resource";
 import { samples, useHistory } from "../samples";
 import type { Alarm, Overview as OverviewData, Queue, QueuePage } from "../types";
-import { Badge, Button, Command, Empty, Failed, Loading, Panel, Quantity, Since, Table, endpoint } from "../ui/basics";
+import {
+  Badge,
+  Button,
+  Command,
+  Empty,
+  Failed,
+  Loading,
+  Panel,
+  Quantity,
+  Since,
+  Table,
+  endpoint,
+  tenantFlags,
+} from "../ui/basics";
 import { Icon } from "../ui/icons";
 import { Spark } from "../ui/spark";
 import { Activity } from "./activity";
@@ -365,7 +378,7 @@ function FirstTask(): JSX.Element {
           label="Command that creates a task"
           text={`curl${token} ${endpoint()}/v1/codeq/tasks -d '{"command":"greet","payload":{"name":"Ada"}}'`}
         />
-        <Command label="Command that processes it" text={`codeq worker run greet --endpoints ${endpoint()} -- cat`} />
+        <Command label="Command that processes it" text={`codeq worker run greet${tenantFlags()} -- cat`} />
       </Empty>
     </Panel>
   );

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { readsPolicies } from "../access";
+import { readsPolicies, shownTenant } from "../access";
 import { backoffText, count, secondsIn, timeText } from "../format";
 import { read, readCluster, request } from "../http";
 import { allows } from "../live";
@@ -408,7 +408,10 @@ function Drop({ queue, topic, then }: { queue: string; topic: Topic; then: () =>
       isDangerous
       command={`codeq queue policy delete ${quoted(queue)}${tenantFlags()}`}
       act={async () => {
-        await request("DELETE", address(queue), { query: { deletionPolicy: "Delete" }, version: topic.version });
+        await request("DELETE", address(queue), {
+          query: { deletionPolicy: "Delete", tenant: shownTenant() },
+          version: topic.version,
+        });
         then();
         return `The settings of the server apply to ${queue}`;
       }}

@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { shownTenant } from "../access";
 import { secondsIn, timeText } from "../format";
 import { Failure, problemOf, randomId, read, request } from "../http";
 import { memberText } from "../json";
@@ -93,7 +94,7 @@ export function deleteSchedule(schedule: Schedule, then: () => void): void {
       isDangerous
       command={`${commandOf("delete", schedule)}${tenantFlags()}`}
       act={async () => {
-        await request("DELETE", routeOf(schedule));
+        await request("DELETE", routeOf(schedule), { query: { tenant: shownTenant() } });
         go("schedules");
         return `${schedule.name} is deleted`;
       }}

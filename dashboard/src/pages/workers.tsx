@@ -9,7 +9,7 @@ import { inOrder, isNamed, isPresent, processesOf } from "../processes";
 import { place } from "../router";
 import { useResource } from "../resource";
 import type { Workers as WorkerPage } from "../types";
-import { Command, Empty, Failed, Loading, endpoint } from "../ui/basics";
+import { Command, Empty, Failed, Loading, tenantFlags } from "../ui/basics";
 import { PAGE_ROWS, Pager } from "../ui/list";
 import { FilterBar } from "./filter-bar";
 import { WorkerTable } from "./worker-table";
@@ -85,7 +85,7 @@ function NoWorkers(): JSX.Element {
   return (
     <Empty icon="workers" title="No worker has asked for tasks in the last hour">
       <p>A worker claims tasks, processes them and reports the outcome. This command runs any program for each task:</p>
-      <Command label="Command that starts a worker" text={`codeq worker run greet --endpoints ${endpoint()} -- cat`} />
+      <Command label="Command that starts a worker" text={`codeq worker run greet${tenantFlags()} -- cat`} />
     </Empty>
   );
 }

@@ -3,13 +3,13 @@ import { useComputed } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { isAllTenants, refusalOf } from "../access";
+import { isAllTenants, refusalOf, shownTenant } from "../access";
 import { NONE, age, capital, duration, exact } from "../format";
 import type { Problem } from "../http";
 import { now, ticks } from "../live";
 import { preferences, zone } from "../preferences";
 import type { PermissionName, State } from "../names";
-import { chosenTenant, to } from "../router";
+import { to } from "../router";
 import type { Task } from "../types";
 import { Icon, type IconName } from "./icons";
 import { notify } from "./notices";
@@ -208,8 +208,8 @@ export function endpoint(): string {
 
 /** The flags with which a command acts on the server and the tenant of this page, with a space in front. */
 export function tenantFlags(): string {
-  const tenant = isAllTenants() ? "TENANT" : chosenTenant;
-  return `${tenant === undefined ? "" : ` --tenant ${quoted(tenant)}`} --endpoints ${endpoint()}`;
+  const tenant = isAllTenants() ? "TENANT" : (shownTenant() ?? "");
+  return `${tenant === "" ? "" : ` --tenant ${quoted(tenant)}`} --endpoints ${endpoint()}`;
 }
 
 export function Failed({ problem, retry }: { problem: Problem; retry?: () => void }): JSX.Element {

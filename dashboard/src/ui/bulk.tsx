@@ -5,6 +5,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
+import { shownTenant } from "../access";
 import { count, limitText, plural } from "../format";
 import { type Problem, problemOf, read, request } from "../http";
 import type { Operation } from "../types";
@@ -83,7 +84,8 @@ function BulkDialog(bulk: Bulk): JSX.Element {
   const [clears, setClears] = useState(false);
 
   const send = async (more: object): Promise<string> => {
-    const answer = await request<Operation>("POST", bulk.path, { body: { ...bulk.body, ...more } });
+    const query = { tenant: shownTenant() };
+    const answer = await request<Operation>("POST", bulk.path, { query, body: { ...bulk.body, ...more } });
     return answer.value.operationId;
   };
   useEffect(() => {
