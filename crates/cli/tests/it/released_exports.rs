@@ -1,6 +1,7 @@
 //! Files that `codeq export` of a release has written. Today's `codeq import` creates everything in them.
 //!
-//! The name of each file in `testdata/exports/` has the version and the option of the export.
+//! The name of each file in `testdata/exports/` has the version and the option of the export. The file of 0.4.0 has no
+//! counts. Up to 0.5.0, policies come before schedules.
 
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ const TENANT: &str = "moved";
 /// Goal: a file of one tenant arrives whole in the tenant of the command.
 #[test]
 fn an_export_of_one_tenant_is_imported() {
-    for name in ["0.6.0", "0.6.0-dead-letters"] {
+    for name in ["0.4.0", "0.5.0", "0.6.0", "0.6.0-dead-letters"] {
         check_import(name, &["--tenant", TENANT]);
     }
 }
