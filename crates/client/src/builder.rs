@@ -51,8 +51,8 @@ impl Builder {
     }
 
     /// Sets a function that returns the current token, for tokens that expire. The client calls it for each request, so
-    /// it must return quickly: read a file, or a value that another task renews. While it fails, the client uses the
-    /// previous token. A worker whose token has expired waits for the next one.
+    /// it must return quickly: read a file, or a value that another task renews. While it fails, calls fail with
+    /// [`Error::Unavailable`]. A worker then waits for the next token, as it does if its token has expired.
     #[must_use]
     pub fn token_with<E: std::fmt::Display>(
         mut self,
@@ -62,7 +62,8 @@ impl Builder {
         self
     }
 
-    /// Sets a file that contains the token. The client reads it for each request, as with [`Builder::token_with`].
+    /// Sets a file that contains the token. The client reads it for each request, and keeps the previous token
+    /// while the file is empty or missing.
     #[must_use]
     pub fn token_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.token = Some(TokenSource::file(path.into()));

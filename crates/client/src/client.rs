@@ -182,7 +182,7 @@ impl Client {
         // A server can have codeQ's conventions, in which a payload is a string.
         request = request.header("codeq-payload", "json");
         let mut request = request.body(body).map_err(|why| Error::unusable(&format!("invalid path {path:?}"), why))?;
-        self.shared.servers.identify(request.headers_mut());
+        self.shared.servers.identify(request.headers_mut())?;
         Ok(Call {
             request,
             repeat,
@@ -352,7 +352,7 @@ impl Client {
 
     /// Returns the request with the current token, unless it has that token.
     fn with_new_token(&self, request: &Request<Bytes>) -> Option<Request<Bytes>> {
-        let header = self.shared.servers.credentials.as_ref().filter(|source| source.is_renewable())?.header();
+        let header = self.shared.servers.credentials.as_ref().filter(|source| source.is_renewable())?.header().ok()?;
         let mut renewed = request.clone();
         (renewed.headers_mut().insert(AUTHORIZATION, header.clone()) != Some(header)).then_some(renewed)
     }

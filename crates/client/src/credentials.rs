@@ -1,4 +1,6 @@
 //! The token of a client: a fixed text, or a function or a file whose token changes.
+//!
+//! A function can choose the token, and so the tenant, by its caller. So no request gets its result for another one.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -25,40 +27,45 @@ pub(crate) struct Credentials {
     source: TokenSource,
     /// The user of HTTP basic authentication.
     user: Option<String>,
-    /// The latest valid header. It serves while the source fails.
-    latest: Mutex<HeaderValue>,
+    /// The first header, which a fixed token keeps.
+    first: HeaderValue,
 }
 
 impl Credentials {
     /// Fails if the source has no valid token now.
     pub(crate) fn new(source: TokenSource, user: Option<String>) -> Result<Credentials, Error> {
-        let latest = Mutex::new(source.header(user.as_deref())?);
-        Ok(Credentials { source, user, latest })
+        let first = source.header(user.as_deref())?;
+        Ok(Credentials { source, user, first })
     }
 
     pub(crate) fn is_renewable(&self) -> bool {
         matches!(self.source, TokenSource::Function(_))
     }
 
-    /// Returns the header for a request that is sent now.
-    pub(crate) fn header(&self) -> HeaderValue {
-        if self.is_renewable() {
-            match self.source.header(self.user.as_deref()) {
-                Ok(header) => *lock(&self.latest) = header,
-                Err(error) => warn!(name: "client.token_failed", %error, "the client keeps its previous token"),
-            }
+    /// Returns the header for a request that is sent now. A function can recover, so its failure counts as an outage.
+    pub(crate) fn header(&self) -> Result<HeaderValue, Error> {
+        if !self.is_renewable() {
+            return Ok(self.first.clone());
         }
-        lock(&self.latest).clone()
+        self.source.header(self.user.as_deref()).map_err(|error| Error::Unavailable(error.to_string()))
     }
 }
 
 impl TokenSource {
+    /// The token of a file is the same for all callers, so the previous one serves while the file is rewritten.
     pub(crate) fn file(path: PathBuf) -> TokenSource {
-        TokenSource::Function(Arc::new(move || match std::fs::read_to_string(&path) {
-            // A file is empty for a moment while it is rewritten.
-            Ok(token) if token.trim().is_empty() => Err(format!("{} is empty", path.display())),
-            Ok(token) => Ok(token.trim_start_matches('\u{feff}').to_owned()),
-            Err(why) => Err(format!("{}: {why}", path.display())),
+        let previous = Mutex::new(None);
+        TokenSource::Function(Arc::new(move || {
+            let error = match std::fs::read_to_string(&path) {
+                Ok(token) if token.trim().is_empty() => format!("{} is empty", path.display()),
+                Ok(token) => {
+                    return Ok(lock(&previous).insert(token.trim_start_matches('\u{feff}').to_owned()).clone());
+                }
+                Err(why) => format!("{}: {why}", path.display()),
+            };
+            let token = lock(&previous).clone().ok_or_else(|| error.clone())?;
+            warn!(name: "client.token_failed", %error, "the client keeps its previous token");
+            Ok(token)
         }))
     }
 
@@ -89,11 +96,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_previous_token_serves_while_the_source_fails() {
-        let tokens =
-            Mutex::new(vec![Ok("third\n".into()), Err("away".into()), Ok("second".into()), Ok("first".into())]);
-        let source = TokenSource::Function(Arc::new(move || lock(&tokens).pop().expect("there are enough")));
-        let credentials = Credentials::new(source, None).expect("there is a first token");
-        assert_eq!([(); 3].map(|()| credentials.header()), ["Bearer second", "Bearer second", "Bearer third"]);
+    fn the_previous_token_serves_while_the_file_is_empty() {
+        let file = tempfile::NamedTempFile::new().expect("a file can be created");
+        std::fs::write(&file, "first").expect("it is writable");
+        let credentials = Credentials::new(TokenSource::file(file.path().into()), None).expect("it has a token");
+        let headers = ["second", "", "third\n"].map(|token| {
+            std::fs::write(&file, token).expect("it is writable");
+            credentials.header().expect("there is a token")
+        });
+        assert_eq!(headers, ["Bearer second", "Bearer second", "Bearer third"]);
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use crate::connection::Endpoint;
 use crate::credentials::Credentials;
+use crate::error::Error;
 use crate::race::{HEAD_START, first_success};
 use crate::repeat::AttemptError;
 use crate::request::USER_AGENT_NAME;
@@ -36,14 +37,20 @@ impl Servers {
         &self.endpoints[self.preferred.load(Ordering::Relaxed)]
     }
 
+    /// Returns the header `Authorization` of the caller, if the client has a token.
+    pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, Error> {
+        self.credentials.as_ref().map(Credentials::header).transpose()
+    }
+
     /// Adds the token and the tenant to the headers of a request.
-    pub(crate) fn identify(&self, headers: &mut HeaderMap) {
-        if let Some(credentials) = &self.credentials {
-            headers.insert(AUTHORIZATION, credentials.header());
+    pub(crate) fn identify(&self, headers: &mut HeaderMap) -> Result<(), Error> {
+        if let Some(authorization) = self.authorization()? {
+            headers.insert(AUTHORIZATION, authorization);
         }
         if let Some(tenant) = &self.tenant {
             headers.insert("codeq-tenant", tenant.clone());
         }
+        Ok(())
     }
 
     /// Returns the index of the server for the next attempt, which is none of `skipped`. `longest` limits each probe.

@@ -10,6 +10,7 @@ use clap::Args;
 use client::{Builder, Client};
 use config::Inputs;
 use config::kinds::Value;
+use parking_lot::Mutex;
 use tls::ClientTls;
 
 use crate::remote::dev_cluster::running;
@@ -227,7 +228,14 @@ impl EndpointArgs {
             Some(Token::File(path)) => {
                 let token = self.piped_token.get().cloned().map_or_else(|| read_token(&path), Ok)?;
                 if path.is_file() {
-                    builder.token_with(move || read_token(&path))
+                    // The previous token serves while the file is rewritten.
+                    let latest = Mutex::new(token);
+                    builder.token_with(move || {
+                        let read = read_token(&path).ok().filter(|token| !token.is_empty());
+                        let mut latest = latest.lock();
+                        *latest = read.unwrap_or_else(|| latest.clone());
+                        anyhow::Ok(latest.clone())
+                    })
                 } else {
                     builder.token(self.piped_token.get_or_init(|| token))
                 }

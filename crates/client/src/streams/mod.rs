@@ -77,10 +77,15 @@ impl<S: Service> Stream<S> {
         None
     }
 
-    /// Like [`Stream::get`], but gives up a stream to another server than an HTTP call would use. `longest` limits each
-    /// probe.
+    /// Like [`Stream::get`], but gives up a stream to another server, or with another token, than an HTTP call would
+    /// use. `longest` limits each probe.
     pub(crate) async fn probed(&self, longest: Duration) -> Option<Arc<OpenStream<S>>> {
         let open_stream = self.get()?;
+        if self.servers.authorization().ok()? != open_stream.authorization {
+            // Callers with different tokens must not open a new stream for each call.
+            *lock(&self.slot) = Slot::Closed { until: Some(Instant::now() + REOPEN_DELAY) };
+            return None;
+        }
         let server = self.servers.choose(&[], longest.min(self.servers.connect_timeout)).await.ok()?;
         if server == open_stream.server {
             return Some(open_stream);

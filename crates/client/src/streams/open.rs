@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming};
-use hyper::header::HeaderMap;
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use proto::{Frames, framed};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -78,6 +78,8 @@ pub(crate) struct OpenStream<S: Service> {
     servers: Arc<Servers>,
     /// The index of its server.
     pub(super) server: usize,
+    /// The header with which it was opened, which determines its tenant.
+    pub(super) authorization: Option<HeaderValue>,
     state: Arc<Mutex<State<S>>>,
     pub(crate) hello: S::Hello,
     /// Maximum size of a message.
@@ -159,7 +161,8 @@ impl<S: Service> OpenStream<S> {
         if identity.slots > 0 {
             describe_worker(identity.slots, &mut metadata);
         }
-        servers.identify(&mut metadata);
+        servers.identify(&mut metadata).ok()?;
+        let authorization = metadata.get(AUTHORIZATION).cloned();
         // Also ends the request if the stream does not open.
         let reading = Reading(state.clone());
         let opening = servers.endpoints[server].open_grpc(S::PATH, metadata, Outgoing(state.clone()));
@@ -175,6 +178,7 @@ impl<S: Service> OpenStream<S> {
         Some(OpenStream {
             servers,
             server,
+            authorization,
             state,
             hello,
             bytes_max: bytes_max as usize,

@@ -34,3 +34,35 @@ async fn a_refused_request_is_repeated_with_a_renewed_token() {
     client.create(task()).await.expect("the client reads the file again");
     server.stop().await;
 }
+
+tokio::task_local! {
+    static TENANT: &'static str;
+}
+
+/// Goal: a function that chooses the token by its caller puts no task into the tenant of another caller.
+#[tokio::test]
+async fn each_call_stays_in_the_tenant_of_its_token() {
+    let token = |name| format!(r#"{{"token": "{name}", "subject": "shop", "raw": {{"tenantId": "{name}"}}}}"#);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!(r#"{{"tokens": [{}, {}]}}"#, token("acme"), token("globex"))).unwrap();
+    let known = file.path().to_str().unwrap();
+    let server = TestServer::with(&[("auth.producer.provider", "static"), ("auth.producer.config", known)]).await;
+    let task = || NewTask::new("mail", &1).unwrap();
+    let of_caller = || TENANT.try_with(|tenant| tenant.to_string());
+
+    let builder = Client::builder([server.url()]).token_with(of_caller);
+    let client = TENANT.sync_scope("acme", || builder.build().unwrap());
+    let without_tenant = client.create(task()).await.unwrap_err();
+    assert!(without_tenant.to_string().contains("cannot get a token"), "{without_tenant}");
+
+    // The stream opens in the background, where the function returns its default.
+    let with_default = move || Ok::<_, Infallible>(of_caller().unwrap_or_else(|_| "acme".into()));
+    let client = Client::builder([server.url()]).token_with(with_default).build().unwrap();
+    for _ in 0..20 {
+        assert!(TENANT.scope("globex", client.create_all(vec![task()])).await[0].is_ok());
+    }
+    for (tenant, ready) in [("acme", 0), ("globex", 20)] {
+        assert_eq!(TENANT.scope(tenant, client.queue("mail")).await.unwrap().ready, ready, "{tenant}");
+    }
+    server.stop().await;
+}
