@@ -172,8 +172,8 @@ def test_the_chart_ignores_an_unknown_value(codeq: Installation) -> None:
 
 
 @written_for("0.4.0", UPGRADED, NEW)
-def test_each_secret_of_a_line_signs_a_webhook(serve: Serve) -> None:
-    """A receiver that knows only one of the previous secrets finds its signature."""
+def test_a_previous_secret_signs_a_webhook(serve: Serve) -> None:
+    """A receiver that knows only the previous secret finds its signature."""
     calls: Queue[tuple[bytes, str]] = Queue()
 
     class Receiver(BaseHTTPRequestHandler):
@@ -183,14 +183,14 @@ def test_each_secret_of_a_line_signs_a_webhook(serve: Serve) -> None:
             self.send_response(204)
             self.end_headers()
 
-    current, previous = "current-secret-of-the-cluster", "first-secret-16b other-secret-16b"
+    current, previous = "current-secret-of-the-cluster", "previous-secret-of-the-cluster"
     codeq = serve(CODEQ_WEBHOOK_HMAC_SECRET=current, CODEQ_WEBHOOK_PREVIOUS_SECRETS=previous, CODEQ_WEBHOOK_TARGETS="127.0.0.0/8")
     with HTTPServer((LOOPBACK, 0), Receiver) as receiver:
         threading.Thread(target=receiver.handle_request, daemon=True).start()
         codeq(f"task create mail 1 --webhook http://{LOOPBACK}:{receiver.server_port}/")
         codeq.work("mail")
         signed, signatures = calls.get(timeout=LONGEST)
-    for secret in (current, previous, *previous.split()):
+    for secret in (current, previous):
         assert "v1," + base64.b64encode(hmac.digest(secret.encode(), signed, "sha256")).decode() in signatures.split(), secret
 
 

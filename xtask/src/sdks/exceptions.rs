@@ -97,6 +97,27 @@ const EXCEPTIONS: &[Exception] = &[
             ("sdks/typescript/test/package.test.ts", Remove),
         ],
     },
+    Exception {
+        release: Some("0.6.0"),
+        with_released_sdk: true,
+        reason: "It purges without a condition. Changelog: a purge of dead letters needs a condition, or `all`.",
+        changes: &[("crates/client/tests/it/features.rs", Replace(
+            "purge_dead_letters(&Bulk::of(all))",
+            r#"purge_dead_letters(&Bulk::of(all.command("print")))"#,
+        ))],
+    },
+    of("0.6.0", "It counts the calls of a token function. Changelog: Python calls it for each request.", &[
+        ("sdks/python/tests/test_http.py", Replace(r#"("two", 2)"#, r#"("two", 3)"#)),
+    ]),
+    of("0.6.0", "They filter by IDs. Changelog: in Go and Rust, the IDs of a filter are the argument of a call.", &[
+        ("crates/client/tests/it/failures.rs", Replace(".id(&panic.task.id)", ".ids([&panic.task.id])")),
+        ("sdks/go/server_test.go", Replace(
+            "{Queues: queues, IDs: []string{}, CreatedBefore: time.Now().Add(time.Hour)}",
+            "codeq.Filter{Queues: queues, CreatedBefore: time.Now().Add(time.Hour)}.WithIDs(nil)",
+        )),
+        ("sdks/go/server_test.go", Replace(", IDs: []string{id}}", "}.WithIDs([]string{id})")),
+        ("sdks/go/server_test.go", Replace(", IDs: nil, Labels: map[string]string{}", "")),
+    ]),
     split_command("0.5.0"),
     split_command("0.4.0"),
     split_command("0.3.0"),
