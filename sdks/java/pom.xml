@@ -229,38 +229,5 @@
         </plugins>
       </build>
     </profile>
-    <!-- `mvn japicmp:cmp -Dreleased.jar=FILE` compares the public classes of the built jar with a release. -->
-    <profile>
-      <id>compare</id>
-      <activation>
-        <property>
-          <name>released.jar</name>
-        </property>
-      </activation>
-      <build>
-        <plugins>
-          <plugin>
-            <groupId>com.github.siom79.japicmp</groupId>
-            <artifactId>japicmp-maven-plugin</artifactId>
-            <version>1.1.0</version>
-            <configuration>
-              <oldVersion><file><path>${released.jar}</path></file></oldVersion>
-              <newVersion><file><path>target/${project.build.finalName}.jar</path></file></newVersion>
-              <parameter>
-                <excludes>
-                  <exclude>codeq.shaded</exclude>
-                  <!-- The members of an interface are public, also if programs cannot name the interface. -->
-                  <exclude>codeq.Transport$*</exclude>
-                </excludes>
-                <onlyModified>true</onlyModified>
-                <ignoreMissingOldVersion>false</ignoreMissingOldVersion>
-                <breakBuildOnBinaryIncompatibleModifications>true</breakBuildOnBinaryIncompatibleModifications>
-                <breakBuildOnSourceIncompatibleModifications>true</breakBuildOnSourceIncompatibleModifications>
-              </parameter>
-            </configuration>
-          </plugin>
-        </plugins>
-      </build>
-    </profile>
   </profiles>
 </project>

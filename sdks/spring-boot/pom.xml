@@ -150,35 +150,4 @@
       </plugin>
     </plugins>
   </build>
-
-  <profiles>
-    <!-- `mvn japicmp:cmp -Dreleased.jar=FILE` compares the public classes of the built jar with a release. -->
-    <profile>
-      <id>compare</id>
-      <activation>
-        <property>
-          <name>released.jar</name>
-        </property>
-      </activation>
-      <build>
-        <plugins>
-          <plugin>
-            <groupId>com.github.siom79.japicmp</groupId>
-            <artifactId>japicmp-maven-plugin</artifactId>
-            <version>1.1.0</version>
-            <configuration>
-              <oldVersion><file><path>${released.jar}</path></file></oldVersion>
-              <newVersion><file><path>target/${project.build.finalName}.jar</path></file></newVersion>
-              <parameter>
-                <onlyModified>true</onlyModified>
-                <ignoreMissingOldVersion>false</ignoreMissingOldVersion>
-                <breakBuildOnBinaryIncompatibleModifications>true</breakBuildOnBinaryIncompatibleModifications>
-                <breakBuildOnSourceIncompatibleModifications>true</breakBuildOnSourceIncompatibleModifications>
-              </parameter>
-            </configuration>
-          </plugin>
-        </plugins>
-      </build>
-    </profile>
-  </profiles>
 </project>

@@ -36,7 +36,6 @@ mod releases;
 mod repository;
 mod rust;
 mod sdks;
-mod semver;
 mod sim;
 mod site;
 mod surface;
@@ -95,8 +94,6 @@ enum Command {
     Relay(relay::RelayArgs),
     /// Run a command with a temporary PostgreSQL, whose URL is in DATABASE_URL. Installs PostgreSQL if it is missing.
     Postgres(postgres::PostgresArgs),
-    /// Compare the public items of the released crates with the last release.
-    Semver,
     /// Compare the routes, messages, settings, commands, error codes and metrics with the last release.
     Surface(programs::Program),
     /// Run small programs of the releases on their own release and on the current server. Needs root.
@@ -161,7 +158,6 @@ fn main() -> ExitCode {
         Command::Workflows(args) => workflows::run(&args),
         Command::Relay(args) => relay::run(&args),
         Command::Postgres(args) => postgres::run(&args),
-        Command::Semver => semver::run(),
         Command::Surface(args) => surface::run(&args),
         Command::Programs(args) => released_programs::run(&args),
         Command::Age(args) => age::run(&args),

@@ -48,7 +48,7 @@ fn kept_or_built(release: &Release, program: PathBuf, profile: &str, options: &[
 /// Extracts a release, and returns a cargo for it that puts its programs into `folder`.
 ///
 /// The latest release uses the dependencies that this tree has compiled, as far as its lock file has the same versions.
-pub(crate) fn released_cargo(release: &Release, folder: &Path) -> Result<Command> {
+fn released_cargo(release: &Release, folder: &Path) -> Result<Command> {
     // This folder never changes, because the outputs of build scripts name it.
     let sources = release.program(None).with_file_name("source");
     release.extract(&sources)?;

@@ -57,7 +57,11 @@ pub(crate) fn run(program: &Program) -> Result<()> {
             is_compatible = false;
         }
     }
-    ensure!(is_compatible, "not compatible with {}; keep what it offers, and add a new option", LATEST.version);
+    ensure!(
+        is_compatible,
+        "not compatible with {}; keep what it offers, or list the break in CORRECTED",
+        LATEST.version
+    );
     Ok(())
 }
 

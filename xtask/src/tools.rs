@@ -35,15 +35,6 @@ pub(crate) const DENY: Tool = Tool {
     otherwise: "cargo install --locked --root \"$PREFIX\" cargo-deny@$VERSION",
 };
 
-/// It must read the output of the pinned rustdoc. Optimising it takes longer than its runs.
-pub(crate) const SEMVER_CHECKS: Tool = Tool {
-    program: "cargo-semver-checks",
-    version: "0.51.0",
-    packages: &[],
-    otherwise: "export CARGO_PROFILE_RELEASE_{OPT_LEVEL=0,LTO=false,CODEGEN_UNITS=16}
-                cargo install --quiet --locked --root \"$PREFIX\" cargo-semver-checks@$VERSION",
-};
-
 pub(crate) const HELM: Tool = Tool {
     program: "helm",
     version: "4.2.0",

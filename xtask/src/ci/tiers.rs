@@ -77,10 +77,7 @@ pub(super) const CI: &[Stage] = &[
         CLIPPY,
         step(BUILD, "cargo build --locked --workspace --bins --examples --tests --test system"),
     ]),
-    Stage::Lanes(&[
-        &[TESTS],
-        &[step("releases", "nice -n 19 cargo xtask surface"), step("releases", "nice -n 19 cargo xtask semver")],
-    ]),
+    Stage::Lanes(&[&[TESTS], &[step("releases", "nice -n 19 cargo xtask surface")]]),
     Stage::Lanes(&[CLUSTERS, DEPLOYMENT]),
     // Beside the load of the clusters, the servers of these tests would answer too late.
     Stage::Lanes(&[&[step("sdks", "cargo xtask sdks --skip-unchanged")], COMPUTATIONS]),

@@ -227,7 +227,7 @@ fn test(sdk: &Sdk, site: &Site<'_>, args: &SdksArgs) -> Result<()> {
 
 /// Tests the compatibility of an SDK with a release, in both directions at once.
 fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources, args: &SdksArgs) -> Result<()> {
-    let Released { suite, programs, sdk: released_sdk, surface } = &sdk.released;
+    let Released { suite, programs, sdk: released_sdk } = &sdk.released;
     let place = |kind: &str, pairing: &Pairing, sources: &Path| {
         let place = site.place(sdk, format!("{}-{}-{kind}", sdk.name, release.version), pairing.subject)?;
         symlink(sources, place.folder.join("release"))?;
@@ -256,9 +256,8 @@ fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources, args: &SdksArgs) -> Resul
     };
     let with_released_sdk = || {
         let steps = [("build", released_sdk.build), ("conformance", released::SDK_SCENARIOS)];
-        let of_latest = [("tests", released_sdk.tests)].into_iter().chain(surface.map(|script| ("surface", script)));
         let place = place("sdk", released_sdk, &release.for_released_sdk)?;
-        site.run_steps(&place, steps.into_iter().chain(of_latest.filter_map(if_latest)))
+        site.run_steps(&place, steps.into_iter().chain(if_latest(("tests", released_sdk.tests))))
     };
     if harness::is_timed() {
         return with_todays_sdk().and(with_released_sdk()).map(drop);

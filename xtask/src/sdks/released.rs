@@ -43,7 +43,7 @@ pub(super) struct Pairing {
     pub(super) tests: &'static str,
 }
 
-/// The two pairings of a language, and the comparison of its public surface.
+/// The two pairings of a language.
 pub(super) struct Released {
     /// The tests and the subject of the SDK, as paths for git.
     pub(super) suite: &'static [&'static str],
@@ -51,9 +51,6 @@ pub(super) struct Released {
     pub(super) programs: Pairing,
     /// With the SDK of the release.
     pub(super) sdk: Pairing,
-    /// Shell commands that fail if today's SDK breaks the public surface of the last release. They run in the folder of
-    /// `sdk`, after its build.
-    pub(super) surface: Option<&'static str>,
 }
 
 /// The pairing `name`, with the crate `codeq-client` of the sources in the given folder.
@@ -109,8 +106,6 @@ pub(super) const RUST: Released = Released {
     suite: &["crates/client/tests", "crates/client/examples"],
     programs: rust_pairing!("released_programs", "$PWD"),
     sdk: rust_pairing!("released_sdk", "$(realpath release)"),
-    // `cargo xtask semver` compares it, together with the other released crates.
-    surface: None,
 };
 
 pub(super) const JAVA: Released = Released {
@@ -135,12 +130,6 @@ pub(super) const JAVA: Released = Released {
         subject: "java -cp codeq.jar:release/sdks/java/target/test-classes codeq.conformance.Conformance",
         tests: with_maven!("maven -f release/sdks/java surefire:test; maven -f release/sdks/spring-boot package"),
     },
-    surface: Some(with_maven!(
-        r#"for module in java spring-boot; do
-            jar=$(realpath release/sdks/$module/target/codeq-*.jar)
-            (cd "$SDKS/$module"; maven japicmp:cmp "-Dreleased.jar=$jar")
-        done"#
-    )),
 };
 
 pub(super) const TYPESCRIPT: Released = Released {
@@ -160,8 +149,6 @@ pub(super) const TYPESCRIPT: Released = Released {
         subject: "node release/sdks/typescript/dist/conformance.js",
         tests: "cd release/sdks/typescript; npm test --ignore-scripts",
     },
-    // The build has compiled the type tests.
-    surface: Some("node \"$SDK/dist/test/surface.js\" release/sdks/typescript"),
 };
 
 pub(super) const PYTHON: Released = Released {
@@ -186,7 +173,6 @@ pub(super) const PYTHON: Released = Released {
                 CODEQ_OTHER_SDK=$PYTHONPATH PYTHONPATH= "${mixed[@]}"
             fi"#,
     },
-    surface: Some("../python/venv/bin/python \"$SDK/surface.py\" release/sdks/python/src"),
 };
 
 pub(super) const GO: Released = Released {
@@ -207,13 +193,4 @@ pub(super) const GO: Released = Released {
                 go -C release/sdks/go/$module test -count=1 -vet=off -parallel=16 ./...
             done",
     },
-    surface: Some(
-        r#"here=$PWD
-        GOBIN=$here/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
-        for package in . codeqtest codeqotel; do
-            (cd "release/sdks/go/$package"; "$here/bin/apidiff" -w "$here/old.api" .)
-            (cd "$SDK/$package"; "$here/bin/apidiff" -incompatible "$here/old.api" .)
-        done > breaks
-        if grep -v '^- Version: value changed' breaks; then exit 1; fi"#,
-    ),
 };

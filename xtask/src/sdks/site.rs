@@ -32,7 +32,7 @@ use crate::sdks::languages::{GUIDES, Sdk};
 pub(super) type Step = (&'static str, &'static str);
 
 /// These steps get the lowest priority, so that the servers of other steps answer in time.
-const WITHOUT_SERVERS: [&str; 6] = ["build", "install", "lint", "package", "surface", "tools"];
+const WITHOUT_SERVERS: [&str; 5] = ["build", "install", "lint", "package", "tools"];
 
 /// Time limit of a step, in seconds.
 const STEP_MAX: &str = "3600";
