@@ -261,7 +261,8 @@ def test_on_commit_keeps_the_tenant_of_the_call(servers: Run) -> None:
     with servers.scene("tenants"):
         server = server_of_tenants(servers)
         with configured(ENDPOINTS=server.url, TOKEN=lambda: local.tenant), transaction.atomic():
-            for local.tenant in TENANTS:
+            # The server refuses the first token. That task must not get the token that the thread has at the commit.
+            for local.tenant in ["refused", *TENANTS]:
                 on_commit(tasks.echo).enqueue(local.tenant)
         assert [[each["args"] for each in own] for own in payloads_by_tenant(server, "default")] == [[[name]] for name in TENANTS]
 

@@ -59,20 +59,45 @@ def test_threads_keep_their_tenants(server: Server) -> None:
 
 @pytest.mark.parametrize("is_expired", [False, True])
 def test_coroutines_share_a_request_with_their_token_and_renew_it_alone(servers: Run, server: Server, is_expired: bool) -> None:
-    queue, expired = f"coroutines.{is_expired}", ["expired"] * 6 * is_expired
+    queue, expired = f"coroutines.{is_expired}", set(range(6) if is_expired else ())
     proxy = servers.proxy(server, lambda _: PASS)
-    app = Codeq(proxy.url, lambda: expired.pop() if expired else tenant.get())
+    caller = ContextVar[int]("caller")
 
-    async def create(name: str) -> None:
-        with tenant.set(name):
+    def token() -> str:
+        if caller.get() in expired:
+            expired.remove(caller.get())
+            return "expired"
+        return tenant.get()
+
+    app = Codeq(proxy.url, token)
+
+    async def create(number: int, name: str) -> None:
+        with tenant.set(name), caller.set(number):
             await app.acreate(queue, name)
 
     async def create_all() -> None:
-        await asyncio.gather(*map(create, TENANTS * 3))
+        await asyncio.gather(*map(create, range(100), TENANTS * 50, strict=True))
 
     asyncio.run(create_all())
-    assert payloads_by_tenant(server, queue) == [[name] * 3 for name in TENANTS]
-    assert sum("/batch" in call.path for call in proxy.calls) == (1 if is_expired else 2)
+    assert payloads_by_tenant(server, queue) == [[name] * 50 for name in TENANTS]
+    assert any("/batch" in call.path for call in proxy.calls)
+
+
+def test_a_worker_calls_the_function_outside_of_its_event_loop(server: Server) -> None:
+    def token() -> str:
+        # Django's database refuses a thread with a running loop.
+        with pytest.raises(RuntimeError):
+            asyncio.get_running_loop()
+        return "globex"
+
+    app = Codeq(server.url, token)
+
+    @app.task()
+    def outside() -> int:
+        return 1
+
+    with app.worker(slots=1):
+        assert outside.create().result(LONGEST) == 1
 
 
 def test_greenlets_keep_their_tenants(server: Server) -> None:

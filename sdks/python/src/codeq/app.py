@@ -89,8 +89,8 @@ class Codeq(Tasks):
         `CODEQ_ENDPOINTS`, or `http://localhost:8080`. `timeout` limits one answer and `retry_for` all attempts of a call, in
         seconds. `proxy` is the URL of an HTTP proxy.
 
-        `token` is a text or a function that returns one; `token_file` contains one. Each request calls the function in
-        the thread and context of its caller, so the function should cache its token. The file is read once a second, and when
+        `token` is a text or a function that returns one; `token_file` contains one. Each request calls the function with
+        the context variables of its caller, so the function should cache its token. The file is read once a second, and when
         the server refuses the token. Default: `CODEQ_TOKEN`, or else `CODEQ_TOKEN_FILE`.
 
         With `strict`, task functions raise instead of logging a warning if arguments would not arrive as they are. Workers

@@ -98,7 +98,7 @@ class Loop(asyncio.SelectorEventLoop):
         super().__init__(selectors.PollSelector() if can_poll else selectors.SelectSelector())
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
-        """Resolves a name. The main thread would join the greenlets of a pool at its end, and hang."""
+        """Resolves a name or gets a token. The main thread would join the greenlets of a pool at its end, and hang."""
         outcome = self.create_future()
 
         def settle(setter: Callable[[Any], None], value: object) -> None:

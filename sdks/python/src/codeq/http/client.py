@@ -9,7 +9,10 @@ import ssl
 import time
 import weakref
 from collections import deque
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 
 from ..calls import Answer, Attempt, Missed, Read
 from ..errors import Problem, Unavailable
@@ -59,12 +62,12 @@ class Http(Transport):
 
     async def asend(self, attempt: Attempt) -> Answer | Missed:
         """The asyncio version of `send`."""
-        if isinstance(token := self._token(attempt), Missed):
+        if isinstance(token := await self._beside_loop(lambda: self._token(attempt)), Missed):
             return token
         until = time.monotonic() + attempt.timeout
         reply = await self._asend(_with_token(attempt, token))
         if self._needs_token(attempt, reply):
-            renewed = self._after_refusal(attempt, reply, token)
+            renewed = await self._beside_loop(functools.partial(self._after_refusal, attempt, reply, token))
             reply = await self._in_turn(renewed, until) if isinstance(renewed, Attempt) else renewed
         if attempt.request.is_urgent and attempt.request.has_token and isinstance(reply, Answer):
             if self._has_worked and self._needs_token(attempt, reply):
@@ -118,6 +121,12 @@ class Http(Transport):
             self._tokens.hold()
         except Exception as error:
             raise Unavailable(f"cannot get the token: {error!r}") from error
+
+    async def _beside_loop[T](self, ask: Callable[[], T]) -> T:
+        """Runs `ask` with the context variables of the caller. A token function may block, so it gets a thread."""
+        if not self._tokens.is_function:
+            return ask()
+        return await asyncio.get_running_loop().run_in_executor(_token_threads(os.getpid()), copy_context().run, ask)
 
     def _token(self, attempt: Attempt, *, is_refused: bool = False) -> str | Missed:
         try:
@@ -229,6 +238,12 @@ class Turns:
             return await (asyncio.wait_for(self.free.acquire(), timeout) if self.free.locked() else self.free.acquire())
         except TimeoutError:
             return False
+
+
+@functools.cache
+def _token_threads(process: int) -> ThreadPoolExecutor:
+    """Returns the threads of a process for token functions. Handlers can occupy those of the loop, and leases must not wait."""
+    return ThreadPoolExecutor(thread_name_prefix=f"codeq-token-{process}")
 
 
 def _with_token(attempt: Attempt, token: str) -> Attempt:

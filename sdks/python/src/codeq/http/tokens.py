@@ -41,11 +41,12 @@ class Tokens:
         """The fixed token, or the latest one of the file."""
         self._due_at = -math.inf
         self.is_renewable = bool(self._function or self._file)
+        self.is_function = self._function is not None
 
     def get(self, *, is_refused: bool = False) -> str:
         """Returns the token of the caller, which is empty if there is none. Raises what the function or the first read raises."""
         if self._function:
-            kept = None if is_refused else held.get()
+            kept = held.get()
             return kept[1] if kept and kept[0] is self else _checked(self._function().strip())
         if self._file and (is_refused or time.monotonic() >= self._due_at):
             try:
@@ -58,7 +59,7 @@ class Tokens:
         return self._text
 
     def hold(self) -> None:
-        """Makes the current context keep the token that a function returns now, until a server refuses it."""
+        """Makes the current context keep the token that a function returns now. Later, it might return another tenant's."""
         if self._function:
             held.set((self, self.get()))
 

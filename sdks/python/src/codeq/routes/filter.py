@@ -71,7 +71,7 @@ def parameters(conditions: Mapping[str, Any]) -> dict[str, object]:
             raise TypeError(f"unknown condition {name!r}; the conditions are {', '.join(Filter.__annotations__)}")
         if value is None or (hasattr(value, "__len__") and not value):
             # Without its parameter, the request would select all tasks.
-            raise ValueError(f"the condition {name!r} is empty; leave it out to select all tasks")
+            raise ValueError(f"the condition {name!r} is empty; if it comes from a variable, check that the variable is set")
         written = _pairs(name, value) if name in ("labels", "payload_fields") else write(value)
         found[RENAMED.get(name) or camel_case(name)] = str(written) if isinstance(written, int) else written
     return found
