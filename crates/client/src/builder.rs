@@ -51,8 +51,8 @@ impl Builder {
     }
 
     /// Sets a function that returns the current token, for tokens that expire. The client calls it for each request, so
-    /// it must return quickly: read a file, or a value that another task renews. While it fails, calls fail with
-    /// [`Error::Unavailable`]. A worker then waits for the next token, as it does if its token has expired.
+    /// it must return quickly: read a file, or a value that another task renews. While it fails, calls wait as
+    /// in an outage. A worker whose token has expired waits for the next one.
     #[must_use]
     pub fn token_with<E: std::fmt::Display>(
         mut self,

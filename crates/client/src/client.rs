@@ -1,5 +1,6 @@
 //! The client: one call with its retries.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,7 +95,7 @@ impl Client {
         let (call, shared) = (self.prepared(request)?, &*self.shared);
         let longest = self.timeout() + call.wait;
         self.first(call.repeat, async |endpoint| {
-            endpoint.exchange(&call.request, shared.servers.connect_timeout, longest).await
+            endpoint.exchange(&*self.with_token(&call.request)?, shared.servers.connect_timeout, longest).await
         })
         .await
     }
@@ -108,7 +109,7 @@ impl Client {
         self.first(call.repeat, async |endpoint| {
             let sender = endpoint.reach(shared.servers.connect_timeout).await?;
             let body = Full::new(call.request.body().clone());
-            endpoint.open(sender, &call.request, body, self.timeout() + call.wait).await
+            endpoint.open(sender, &*self.with_token(&call.request)?, body, self.timeout() + call.wait).await
         })
         .await
     }
@@ -119,11 +120,12 @@ impl Client {
     /// `Error::Unavailable` if no server accepts a connection, `Error::Unknown` if the request may have had an effect.
     pub async fn upload<B: Upload>(&self, request: AnyRequest, body: B) -> Result<Answer, Error> {
         let (call, shared) = (self.prepared(request)?, &*self.shared);
+        let request = self.with_token(&call.request).map_err(|failure| Error::unanswered(failure.text()))?;
         // Opening a connection has no effect on the server, so the next server can be tried.
         let reached =
             async |endpoint| Ok((endpoint, Endpoint::reach::<B>(endpoint, shared.servers.connect_timeout).await?));
         let (endpoint, sender) = self.first(Repeat::IfDefinite, reached).await?;
-        let opened = endpoint.open(sender, &call.request, body, self.timeout() + call.wait).await;
+        let opened = endpoint.open(sender, &request, body, self.timeout() + call.wait).await;
         match opened {
             Ok(pieces) => pieces.whole().await,
             Err(failure) if failure.is_definite() => Err(Error::unanswered(failure.text())),
@@ -182,7 +184,7 @@ impl Client {
         // A server can have codeQ's conventions, in which a payload is a string.
         request = request.header("codeq-payload", "json");
         let mut request = request.body(body).map_err(|why| Error::unusable(&format!("invalid path {path:?}"), why))?;
-        self.shared.servers.identify(request.headers_mut())?;
+        self.shared.servers.identify(request.headers_mut());
         Ok(Call {
             request,
             repeat,
@@ -337,9 +339,13 @@ impl Client {
         let response_timeout = self.timeout_of(call);
         let (connect_timeout, longest) =
             (shared.servers.connect_timeout.min(response_timeout), response_timeout + call.wait);
-        let mut answer = endpoint.exchange(&call.request, connect_timeout, longest).await?;
-        if let Some(request) = (answer.status == 401).then(|| self.with_new_token(&call.request)).flatten() {
-            answer = Box::pin(endpoint.exchange(&request, connect_timeout, longest)).await?;
+        let request = self.with_token(&call.request)?;
+        let mut answer = endpoint.exchange(&request, connect_timeout, longest).await?;
+        if answer.status == 401 {
+            let renewed = self.with_token(&call.request)?;
+            if renewed.headers().get(AUTHORIZATION) != request.headers().get(AUTHORIZATION) {
+                answer = Box::pin(endpoint.exchange(&renewed, connect_timeout, longest)).await?;
+            }
         }
         if answer.status < 300 {
             return Ok(answer);
@@ -350,11 +356,15 @@ impl Client {
         }
     }
 
-    /// Returns the request with the current token, unless it has that token.
-    fn with_new_token(&self, request: &Request<Bytes>) -> Option<Request<Bytes>> {
-        let header = self.shared.servers.credentials.as_ref().filter(|source| source.is_renewable())?.header().ok()?;
-        let mut renewed = request.clone();
-        (renewed.headers_mut().insert(AUTHORIZATION, header.clone()) != Some(header)).then_some(renewed)
+    /// Returns the request with the token that a function or a file has now. Either can recover from a failure.
+    fn with_token<'a>(&self, request: &'a Request<Bytes>) -> Result<Cow<'a, Request<Bytes>>, AttemptError> {
+        let Some(source) = self.shared.servers.credentials.as_ref().filter(|source| source.is_renewable()) else {
+            return Ok(Cow::Borrowed(request));
+        };
+        let header = source.header().map_err(|error| AttemptError::NotSent(error.to_string()))?;
+        let mut request = request.clone();
+        request.headers_mut().insert(AUTHORIZATION, header);
+        Ok(Cow::Owned(request))
     }
 
     /// Whether `error` is a refusal that may pass: of a token that can be renewed, or by a proxy.

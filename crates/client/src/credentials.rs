@@ -42,12 +42,14 @@ impl Credentials {
         matches!(self.source, TokenSource::Function(_))
     }
 
-    /// Returns the header for a request that is sent now. A function can recover, so its failure counts as an outage.
+    /// The header of a token that never changes.
+    pub(crate) fn fixed(&self) -> Option<&HeaderValue> {
+        (!self.is_renewable()).then_some(&self.first)
+    }
+
+    /// Returns the header for a request that is sent now.
     pub(crate) fn header(&self) -> Result<HeaderValue, Error> {
-        if !self.is_renewable() {
-            return Ok(self.first.clone());
-        }
-        self.source.header(self.user.as_deref()).map_err(|error| Error::Unavailable(error.to_string()))
+        self.fixed().cloned().map_or_else(|| self.source.header(self.user.as_deref()), Ok)
     }
 }
 

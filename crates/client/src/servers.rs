@@ -42,15 +42,14 @@ impl Servers {
         self.credentials.as_ref().map(Credentials::header).transpose()
     }
 
-    /// Adds the token and the tenant to the headers of a request.
-    pub(crate) fn identify(&self, headers: &mut HeaderMap) -> Result<(), Error> {
-        if let Some(authorization) = self.authorization()? {
-            headers.insert(AUTHORIZATION, authorization);
+    /// Adds the tenant and a fixed token to the headers of a request. A token that changes is added to each attempt.
+    pub(crate) fn identify(&self, headers: &mut HeaderMap) {
+        if let Some(header) = self.credentials.as_ref().and_then(Credentials::fixed) {
+            headers.insert(AUTHORIZATION, header.clone());
         }
         if let Some(tenant) = &self.tenant {
             headers.insert("codeq-tenant", tenant.clone());
         }
-        Ok(())
     }
 
     /// Returns the index of the server for the next attempt, which is none of `skipped`. `longest` limits each probe.

@@ -161,8 +161,9 @@ impl<S: Service> OpenStream<S> {
         if identity.slots > 0 {
             describe_worker(identity.slots, &mut metadata);
         }
-        servers.identify(&mut metadata).ok()?;
-        let authorization = metadata.get(AUTHORIZATION).cloned();
+        servers.identify(&mut metadata);
+        let authorization = servers.authorization().ok()?;
+        metadata.extend(authorization.clone().map(|header| (AUTHORIZATION, header)));
         // Also ends the request if the stream does not open.
         let reading = Reading(state.clone());
         let opening = servers.endpoints[server].open_grpc(S::PATH, metadata, Outgoing(state.clone()));
@@ -315,6 +316,7 @@ mod tests {
         let stream = OpenStream::<WorkerService> {
             servers,
             server: 0,
+            authorization: None,
             state,
             hello: (),
             bytes_max: 100,

@@ -3,8 +3,9 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use codeq_client::{Client, Code, NewTask};
+use codeq_client::{Client, Code, NewTask, Paging};
 use codeq_testserver::TestServer;
 
 #[tokio::test]
@@ -35,6 +36,17 @@ async fn a_refused_request_is_repeated_with_a_renewed_token() {
     server.stop().await;
 }
 
+#[tokio::test]
+async fn a_call_outlasts_a_failure_of_the_token_function() {
+    let server = TestServer::start().await;
+    let asked = AtomicUsize::new(0);
+    // The builder asks first.
+    let token = move || if asked.fetch_add(1, Ordering::SeqCst) == 1 { Err("away") } else { Ok("any".into()) };
+    let client = Client::builder([server.url()]).token_with(token).build().unwrap();
+    client.queues("", &Paging::default()).await.expect("the second attempt has a token");
+    server.stop().await;
+}
+
 tokio::task_local! {
     static TENANT: &'static str;
 }
@@ -42,7 +54,7 @@ tokio::task_local! {
 /// Goal: a function that chooses the token by its caller puts no task into the tenant of another caller.
 #[tokio::test]
 async fn each_call_stays_in_the_tenant_of_its_token() {
-    let token = |name| format!(r#"{{"token": "{name}", "subject": "shop", "raw": {{"tenantId": "{name}"}}}}"#);
+    let token = |name| format!(r#"{{"token": "{name}", "raw": {{"tenantId": "{name}", "role": "admin"}}}}"#);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, format!(r#"{{"tokens": [{}, {}]}}"#, token("acme"), token("globex"))).unwrap();
     let known = file.path().to_str().unwrap();
@@ -50,7 +62,7 @@ async fn each_call_stays_in_the_tenant_of_its_token() {
     let task = || NewTask::new("mail", &1).unwrap();
     let of_caller = || TENANT.try_with(|tenant| tenant.to_string());
 
-    let builder = Client::builder([server.url()]).token_with(of_caller);
+    let builder = Client::builder([server.url()]).token_with(of_caller).patience(Duration::ZERO);
     let client = TENANT.sync_scope("acme", || builder.build().unwrap());
     let without_tenant = client.create(task()).await.unwrap_err();
     assert!(without_tenant.to_string().contains("cannot get a token"), "{without_tenant}");
