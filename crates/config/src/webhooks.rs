@@ -14,9 +14,6 @@ const PREVIOUS: &str = "webhook.previousSecrets";
 const TENANT_KEYS: &str = "webhook.tenantKeys";
 const TENANT_SECRETS: &str = "webhook.tenantSecrets";
 
-/// A word with fewer bytes counts as part of a phrase, and not as a secret of its own.
-const WORD_BYTES_MIN: usize = 16;
-
 /// Gives the settings of retries codeQ's defaults if one of them is set under codeQ's name.
 pub(crate) fn fit_defaults(values: &mut Values) {
     let names = ["webhook.maxAttempts", "webhook.backoffBase", "webhook.backoffMax"];
@@ -45,8 +42,9 @@ pub(crate) fn check(values: &Values, notices: &mut Vec<Notice>, problems: &mut V
         let what = format!("must be a tenant, a space and a secret of at least {KEY_BYTES_MIN} bytes");
         refuse(TENANT_SECRETS, number, &what);
     }
-    for (number, _) in lines(values, PREVIOUS).enumerate().filter(|(_, line)| may_be_several(line)) {
-        let what = format!("looks like several secrets; use a line for each, or write one as {PREFIX} and its Base64");
+    // Several words can be a list or a phrase. A wrong guess would lose a signature, or let receivers guess the phrase.
+    for (number, _) in lines(values, PREVIOUS).enumerate().filter(|(_, line)| line.contains(char::is_whitespace)) {
+        let what = format!("has several words; use a line for each secret, or {PREFIX} and the Base64 of a phrase");
         refuse(PREVIOUS, number, &what);
     }
     if lines(values, "webhook.hmacSecret").count() > 1 {
@@ -94,13 +92,6 @@ fn own_secret(line: &str) -> Option<(&str, &str)> {
     (is_tenant(tenant) && secret.trim().len() >= KEY_BYTES_MIN).then(|| (tenant, secret.trim()))
 }
 
-/// Returns whether a line of previous secrets can be a list. Read as one secret, it would match no receiver's.
-fn may_be_several(line: &str) -> bool {
-    let words = || line.split_whitespace();
-    words().count() > 1
-        && (words().any(|word| word.starts_with(PREFIX)) || words().all(|word| word.len() >= WORD_BYTES_MIN))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -114,18 +105,18 @@ mod tests {
         if problems.is_empty() { Ok(settings_of(&values)) } else { Err(problems.join("\n")) }
     }
 
-    /// Goal: no word of a phrase signs, because a receiver could guess the phrase word by word.
     #[test]
     fn a_line_of_previous_secrets_is_one_secret() {
-        let settings = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", "correct horse\r\nwhsec_AAAA\n")]).unwrap();
-        assert_eq!(settings.secrets.shared, ["correct horse", "whsec_AAAA"].map(Secret::new));
+        let settings = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", " horse \r\nwhsec_AAAA\n")]).unwrap();
+        assert_eq!(settings.secrets.shared, ["horse", "whsec_AAAA"].map(Secret::new));
     }
 
+    /// Goal: no word of a phrase signs, because a receiver could guess the phrase word by word.
     #[test]
-    fn a_list_of_previous_secrets_on_one_line_is_refused() {
-        for line in ["whsec_AAAA whsec_BBBB", "old whsec_BBBB", "first-secret-16b\tother-secret-16b"] {
+    fn a_line_with_several_words_is_refused() {
+        for line in ["whsec_AAAA whsec_BBBB", "correct horse", "first-secret-16b\tother-secret-16b"] {
             let problem = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", &format!("one\n{line}"))]).unwrap_err();
-            assert!(problem.contains("entry 2 looks like several secrets"), "{problem}");
+            assert!(problem.contains("entry 2 has several words"), "{problem}");
         }
     }
 
