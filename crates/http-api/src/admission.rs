@@ -13,7 +13,7 @@ use queue::search::ALL_TENANTS;
 use transport::Source;
 
 use crate::audit::Audit;
-use crate::call::named_tenant;
+use crate::call::named_tenants;
 use crate::compat::dialect::action_with_role;
 use crate::context::Context;
 use crate::credentials::{Token, check_is_dashboard, is_from_dashboard};
@@ -53,7 +53,12 @@ pub(super) async fn admit(
         let foreign = header(ORIGIN).filter(|origin| !state.site.is_own(origin, host));
         state.auth.check_origin(host, foreign, changes, authorization)?;
     }
-    let tenant = if action == Action::Open { None } else { named_tenant(head) };
+    let mut names = named_tenants(head).filter(|_| action != Action::Open);
+    let tenant = names.next();
+    if names.any(|other| Some(other) != tenant) {
+        let detail = "the request names different tenants in its URL or its headers; name one";
+        return Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")));
+    }
     let principal = match authorization {
         None if by_socket => state.auth.owner(action, tenant.as_deref())?,
         _ => {

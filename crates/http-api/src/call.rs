@@ -153,11 +153,14 @@ fn pairs(head: &Parts) -> impl DoubleEndedIterator<Item = (&str, &str)> {
 
 /// The tenant that a request names, with the query parameter `tenant` or with a header.
 pub(crate) fn named_tenant(head: &Parts) -> Option<Cow<'_, str>> {
-    let named = pairs(head).rfind(|(name, _)| *name == "tenant").map(|(_, value)| unescape(value));
-    named.or_else(|| {
-        let value = codeq_header(&head.headers, "x-codeq-tenant")?;
-        Some(String::from_utf8_lossy(value.as_bytes().trim_ascii()))
-    })
+    named_tenants(head).next()
+}
+
+/// Each name that a request gives for its tenant.
+pub(crate) fn named_tenants(head: &Parts) -> impl Iterator<Item = Cow<'_, str>> {
+    let header = codeq_header(&head.headers, "x-codeq-tenant");
+    let header = header.map(|value| String::from_utf8_lossy(value.as_bytes().trim_ascii()));
+    pairs(head).filter(|(name, _)| *name == "tenant").map(|(_, value)| unescape(value)).chain(header)
 }
 
 /// Decodes `+` and percent escapes. Replaces invalid UTF-8 with U+FFFD.

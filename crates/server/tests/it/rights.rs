@@ -519,7 +519,7 @@ async fn only_operators_act_in_other_tenants() {
     let listed = operator.get("/v1/codeq/tasks?tenant=acme&consistency=linearizable").await.expect(200);
     assert_eq!(listed["tasks"][0]["id"], id);
     let elsewhere = operator.header("Codeq-Tenant", "ops");
-    assert_eq!(elsewhere.get(&format!("{task}?tenant=acme")).await.status, 200, "the parameter wins");
+    elsewhere.get(&format!("{task}?tenant=acme")).await.problem(400, "invalid_field");
     assert_eq!(operator.get("/v1/codeq/events?tenant=acme").await.status, 200);
     owner.get("/v1/codeq/queues?tenant=ops").await.problem(403, "operator_required");
     for name in ["Acme", ""] {

@@ -51,7 +51,7 @@ impl Tenants {
         }
         let detail = format!(
             "the cluster has other tenants than {own}, and the token can delete in all of them; name the tenant with \
-             the header Codeq-Tenant"
+             the header Codeq-Tenant, or use the token of a tenant's administrator"
         );
         Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")))
     }
