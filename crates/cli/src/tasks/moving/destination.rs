@@ -9,6 +9,9 @@ use crate::tasks::call::CommandError;
 use crate::tasks::moving::export::{ALL_TENANTS, rights};
 use crate::tasks::moving::file::Outline;
 
+/// The tenant of requests without a token.
+const OPEN_TENANT: &str = "default";
+
 /// Returns the options for the requests of the import. In a file of several tenants, each tenant replaces theirs.
 pub(super) async fn choose(endpoint: &EndpointArgs, file: &Outline) -> Result<EndpointArgs, CommandError> {
     let refuse = |why: String| Err(anyhow!(why).into());
@@ -24,23 +27,21 @@ pub(super) async fn choose(endpoint: &EndpointArgs, file: &Outline) -> Result<En
         (None, Some(source)) if !file.has_tenants => source.as_deref(),
         _ => return Ok(endpoint.clone()),
     };
-    if endpoint.has_token(Side::Producer)? {
-        let token = rights(&endpoint.operator()?).await?;
-        let is_operator = matches!(token.cluster_role.as_deref(), Some("operator" | "admin"));
-        match source {
-            None if is_operator => {
-                return refuse("the file does not name its tenant, and the token can act in all; add --tenant".into());
-            }
-            Some(source) if source == token.tenant_id => {}
-            Some(source) if is_operator || token.tenants.iter().any(|own| own == source) => {
-                output::note(&format!("note: importing into the tenant {source}, which the file names"));
-            }
-            Some(source) => {
-                let advice = "use a token of that tenant, or name the token's tenant with --tenant";
-                return refuse(format!("the file is of the tenant {source}, in which the token has no role; {advice}"));
-            }
-            None => {}
+    let token = if endpoint.has_token(Side::Producer)? { Some(rights(&endpoint.operator()?).await?) } else { None };
+    let is_operator =
+        token.as_ref().is_some_and(|own| matches!(own.cluster_role.as_deref(), Some("operator" | "admin")));
+    let Some(source) = source else {
+        if is_operator {
+            return refuse("the file does not name its tenant, and the token can act in all; add --tenant".into());
         }
+        return Ok(endpoint.clone());
+    };
+    if source != token.as_ref().map_or(OPEN_TENANT, |own| &own.tenant_id) {
+        if token.is_some_and(|own| !is_operator && !own.tenants.iter().any(|tenant| tenant == source)) {
+            let advice = "use a token of that tenant, or name the token's tenant with --tenant";
+            return refuse(format!("the file is of the tenant {source}, in which the token has no role; {advice}"));
+        }
+        output::note(&format!("note: importing into the tenant {source}, which the file names"));
     }
-    Ok(source.map_or_else(|| endpoint.clone(), |source| endpoint.for_tenant(source)))
+    Ok(endpoint.for_tenant(source))
 }

@@ -147,14 +147,16 @@ struct OwnQuota {
 /// Returns the tenant of `client`. Refuses a token whose lists would lack exported queues, or their payloads. `queues`
 /// is empty for all.
 async fn readable_tenant(client: &Client, queues: &[String]) -> Result<String, CommandError> {
-    let Whoami::<String> { tenant_id, readable_queues: own, .. } = rights(client).await?;
+    let Whoami::<String> { tenant_id, readable_queues: own, roles, .. } = rights(client).await?;
     let reads_all = own == ["*"] || !queues.is_empty() && queues.iter().all(|queue| own.contains(queue));
     // Without a tenant, the lists that follow are refused with the reason.
     if reads_all || tenant_id.is_empty() {
         return Ok(tenant_id);
     }
-    let why = if own.is_empty() {
+    let why = if roles == ["observer"] && own.is_empty() {
         "a token with the role observer cannot export, because it cannot read payloads".into()
+    } else if own.is_empty() {
+        "the server lists no queue that the token can read; check the token, and upgrade a server before 0.6".into()
     } else {
         let own = own.join(", ");
         format!("the token reads only the queues {own}; use a token for all queues, or name some with --queue")

@@ -306,6 +306,7 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
         }
     }
     ensure!(has_ended, "{name} is incomplete: its last line is missing; export again");
+    ensure!(!outline.sources.contains(&Some(String::new())), "{name} has a tenant with an empty name");
     outline.has_tenants |= outline.sources.len() > 1;
     let is_mixed = outline.has_tenants && outline.sources.contains(&None);
     ensure!(!is_mixed, "a part of {name} does not name its tenant; import that part separately, with --tenant");
