@@ -3,7 +3,7 @@
 use clap::Args;
 use clap::builder::BoolishValueParser;
 
-/// Options of all commands. Each one overrides its environment variable, which overrides the profile.
+/// Options of all commands. Each one overrides its environment variable, which overrides a profile that is not named.
 #[derive(Args, Debug, Default)]
 pub(super) struct GlobalArgs {
     /// URL of the server. Environment: CODEQ_BASE_URL; without a profile also CODEQ_ENDPOINTS.

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use client::{AnyRequest, Builder, Client};
 use tls::ClientTls;
 
 use crate::compat::options::GlobalArgs;
-use crate::remote::codeq_profile::profile;
+use crate::remote::codeq_profile::{Profile, profile};
 use crate::remote::endpoint::read_token;
+use crate::remote::profile as profiles;
 use crate::remote::tokens::{Side, Tokens, non_blank, variable};
 
 /// The server that codeQ's commands use by default.
@@ -32,27 +33,38 @@ impl Session {
     /// If none names a server, CODEQ_ENDPOINTS does, and this program's variables for a token apply too.
     ///
     /// # Errors
-    /// The file of profiles is not valid, or the token file cannot be read.
+    /// A profile or a token file cannot be read, or a variable contradicts a named profile.
     pub(super) fn new(global: &GlobalArgs) -> Result<Session> {
-        let profile = profile(global.profile.as_deref())?.unwrap_or_default();
+        let named = named_profile(global)?;
+        let is_named = named.is_some();
+        let profile = named.map_or_else(|| profile(None).map(Option::unwrap_or_default), Ok)?;
         let mut known = profile.tokens();
-        let choose = |option: &Option<String>, name: &str, known: Option<String>| {
-            option.as_deref().and_then(non_blank).or_else(|| variable(name)).or(known)
+        let choose = |option: &Option<String>, name: &str, known: Option<String>| match (
+            option.as_deref().and_then(non_blank),
+            variable(name),
+            known,
+        ) {
+            (None, Some(value), Some(known)) if is_named && value != known => {
+                bail!("{name} differs from the named profile; unset it, or choose with an option")
+            }
+            (option, value, known) => Ok(option.or(value).or(known)),
         };
-        let base_url = choose(&global.base_url, "CODEQ_BASE_URL", non_blank(&profile.base_url));
-        let endpoints = match (base_url, variable("CODEQ_ENDPOINTS")) {
-            (Some(url), _) => vec![url],
+        let base_url = choose(&global.base_url, "CODEQ_BASE_URL", non_blank(&profile.base_url))?;
+        let urls = match (base_url, variable("CODEQ_ENDPOINTS")) {
+            (Some(urls), _) => urls,
+            (None, Some(_)) if is_named => bail!("the named profile has no server; add one, or use --base-url"),
             (None, Some(urls)) => {
                 if let Some(token) = own_token()? {
                     known = Tokens { producer: Some(token), worker: None };
                 }
-                urls.split(',').filter_map(non_blank).collect()
+                urls
             }
-            (None, None) => vec![BASE_URL.into()],
+            (None, None) => BASE_URL.into(),
         };
-        let producer = choose(&global.producer_token, "CODEQ_PRODUCER_TOKEN", known.producer);
+        let endpoints: Vec<String> = urls.split(',').filter_map(non_blank).collect();
+        let producer = choose(&global.producer_token, "CODEQ_PRODUCER_TOKEN", known.producer)?;
         let producer = Some(producer.unwrap_or_else(|| PRODUCER_TOKEN.into()));
-        let worker = choose(&global.worker_token, "CODEQ_WORKER_TOKEN", known.worker);
+        let worker = choose(&global.worker_token, "CODEQ_WORKER_TOKEN", known.worker)?;
         let from_variable = variable("CODEQ_ADMIN").map(|text| ["1", "true", "yes"].contains(&&*text.to_lowercase()));
         let are_local = endpoints.iter().map(String::as_str).all(is_local);
         let is_admin = global.admin.or(from_variable).unwrap_or(profile.admin || are_local);
@@ -75,6 +87,29 @@ impl Session {
     pub(super) fn prepared(&self, request: AnyRequest) -> AnyRequest {
         let request = request.header("codeq-payload", "string");
         if self.is_admin { request.header("x-role", "ADMIN") } else { request }
+    }
+}
+
+/// The profile that `--profile` or CODEQ_PROFILE names, from the file of either program. As in codeQ, the variable may
+/// name one that does not exist.
+fn named_profile(global: &GlobalArgs) -> Result<Option<Profile>> {
+    let flag = global.profile.as_deref();
+    let Some(name) = flag.map(str::to_owned).or_else(|| variable("CODEQ_PROFILE")) else { return Ok(None) };
+    ensure!(!name.trim().is_empty(), "--profile is empty; if it is a variable, check that it is set");
+    let found = match (profile(Some(&name))?, profiles::read(Some(&name))) {
+        (Some(found), _) => found,
+        (None, Err(_)) if flag.is_none() => return Ok(None),
+        (None, own) => {
+            let own = own?;
+            let token = own.token_file.as_deref().map(read_token).transpose()?;
+            Profile::of(own.endpoints.join(","), token.unwrap_or_default())
+        }
+    };
+    let rival =
+        ["CODEQ_ENDPOINTS", "CODEQ_TOKEN", "CODEQ_TOKEN_FILE"].into_iter().find(|name| variable(name).is_some());
+    match rival.filter(|_| flag.is_none()) {
+        Some(rival) => bail!("both CODEQ_PROFILE and {rival} are set; unset one, or choose with --profile {name}"),
+        None => Ok(Some(found)),
     }
 }
 

@@ -149,6 +149,11 @@ pub(crate) fn profile(name: Option<&str>) -> Result<Option<Profile>> {
 }
 
 impl Profile {
+    /// A profile with one token for both sides.
+    pub(crate) fn of(base_url: String, token: String) -> Profile {
+        Profile { base_url, token, ..Profile::default() }
+    }
+
     /// The tokens of the profile.
     pub(crate) fn tokens(&self) -> Tokens {
         let or_common = |token: &str| non_blank(token).or_else(|| non_blank(&self.token));

@@ -262,6 +262,29 @@ impl EndpointArgs {
         Ok(self.token_file.clone().map(Token::File).or(of_environment).or_else(of_profile))
     }
 
+    /// The variables that give a child process the servers and the token of a named profile, in place of those that it
+    /// would inherit. A variable without a value is removed. A later entry replaces an earlier one.
+    ///
+    /// # Errors
+    /// The profile cannot be read.
+    pub(crate) fn variables_of_profile(&self) -> Result<Vec<(&'static str, Option<OsString>)>> {
+        if self.named_profile().is_none() {
+            return Ok(Vec::new());
+        }
+        let inherited = SERVER_VARIABLES.into_iter().chain(TOKEN_VARIABLES).chain(["CODEQ_PROFILE"]);
+        let mut variables: Vec<_> = inherited.map(|name| (name, None)).collect();
+        variables.push(("CODEQ_ENDPOINTS", Some(self.endpoints()?.join(",").into())));
+        for (side, name) in [(Side::Producer, "CODEQ_PRODUCER_TOKEN"), (Side::Worker, "CODEQ_WORKER_TOKEN")] {
+            variables.extend(match (self.token_source(side)?, self.piped_token.get()) {
+                (_, Some(token)) => Some(("CODEQ_TOKEN", Some(token.into()))),
+                (Some(Token::File(path)), _) => Some(("CODEQ_TOKEN_FILE", Some(std::path::absolute(path)?.into()))),
+                (Some(Token::Text(token)), _) => Some((name, Some(token.into()))),
+                (None, _) => None,
+            });
+        }
+        Ok(variables)
+    }
+
     /// The server URLs, in the order in which they are tried.
     ///
     /// # Errors

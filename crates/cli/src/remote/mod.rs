@@ -15,7 +15,7 @@ pub(crate) mod endpoint;
 pub(crate) mod event_stream;
 mod file_body;
 mod operator;
-mod profile;
+pub(crate) mod profile;
 pub(crate) mod response;
 pub(crate) mod tokens;
 pub(crate) mod wording;

@@ -13,24 +13,27 @@ struct Tenants {
 
 impl Tenants {
     fn start() -> Tenants {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = tempfile::tempdir().expect("a folder can be made");
         let tokens = json!([
             {"token": "acme", "raw": {"tenantId": "acme", "role": "admin"}},
-            {"token": "globex", "raw": {"tenantId": "globex", "role": "admin"}},
+            {"token": "globex", "subject": "w", "raw": {"tenantId": "globex", "role": "admin"},
+                "scopes": ["codeq:claim", "codeq:heartbeat", "codeq:result"], "eventTypes": ["*"]},
             {"token": "operator", "raw": {"tenantId": "acme", "role": "admin", "clusterRole": "operator"}},
         ]);
         let provider = json!({"provider": "static", "config": {"tokens": tokens}});
         let file = folder.path().join("codeq.yaml");
-        std::fs::write(&file, json!({"auth": {"producer": provider, "worker": provider}}).to_string()).unwrap();
+        std::fs::write(&file, json!({"auth": {"producer": provider, "worker": provider}}).to_string())
+            .expect("it is written");
         let data = folder.path().join("data");
-        let (_server, addr) = Codeq::serve(data.to_str().unwrap(), &["--config", file.to_str().unwrap()]);
+        let (_server, addr) =
+            Codeq::serve(data.to_str().expect("it is text"), &["--config", file.to_str().expect("it is text")]);
         ready(&addr);
         Tenants { _server, addr, folder }
     }
 
     /// Runs a command line, in which `DIR` stands for the folder of the test.
     fn run(&self, token: &str, line: &str, more: &[(&str, &str)]) -> End {
-        let folder = self.folder.path().to_str().unwrap();
+        let folder = self.folder.path().to_str().expect("it is text");
         let environment = [("CODEQ_ENDPOINTS", &*self.addr), ("CODEQ_TOKEN", token), ("CODEQ_CONFIG_DIR", folder)];
         run(&Vec::from_iter(line.replace("DIR", folder).split(' ')), &[&environment[..], more].concat())
     }
@@ -49,7 +52,7 @@ impl Tenants {
     }
 
     fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.folder.path().join(name), text).unwrap();
+        std::fs::write(self.folder.path().join(name), text).expect("it is written");
     }
 
     /// Returns the numbers of tasks of acme and globex.
@@ -72,6 +75,16 @@ fn a_named_profile_supplies_its_own_token() {
     server.refuse("acme", &line, &[("CODEQ_PROFILE", "globex")], "both CODEQ_PROFILE and CODEQ_TOKEN are set");
     server.succeed("acme", "queue purge mail --yes --profile globex");
     assert_eq!(server.tasks(), [1, 0]);
+
+    // In codeQ's form of a command, and in the program of a worker.
+    let create = "task create --event mail --payload {} --profile";
+    server.refuse("acme", &format!("{create} unknown"), &[], "no profile \"unknown\"");
+    server.refuse("acme", &format!("{create} globex"), &[("CODEQ_PRODUCER_TOKEN", "acme")], "differs from the named");
+    server.succeed("acme", &format!("{create} globex"));
+    server.write("program", &format!("{} task create next 1", env!("CARGO_BIN_EXE_codeq")));
+    server.succeed("acme", "worker run mail --tasks 1 --profile globex -- sh DIR/program");
+    assert_eq!(server.succeed("globex", "task list --state READY --field command"), "next");
+    assert_eq!(server.tasks(), [1, 1]);
 }
 
 #[test]
@@ -93,6 +106,11 @@ fn an_operator_names_the_tenant_of_a_deletion_if_there_are_several() {
     ] {
         server.refuse("operator", line, &[], "name the tenant with --tenant");
     }
+    let headers = [("Authorization", "Bearer operator"), ("Codeq-Tenant", "acme")];
+    let mut client = harness::Client::connect(server.addr.parse().unwrap()).unwrap();
+    let path = "/v1/codeq/queues/mail/purge?tenant=globex";
+    let ambiguous = client.send_with("POST", path, &headers, r#"{"confirm": "mail"}"#).unwrap();
+    assert!(ambiguous.text().contains("names different tenants"), "{}", ambiguous.text());
     assert_eq!(server.tasks(), [1, 1]);
     server.succeed("operator", "queue delete mail --purge --yes --tenant globex");
     assert_eq!(server.tasks(), [1, 0]);
@@ -110,7 +128,9 @@ fn an_import_keeps_the_tenant_unless_the_flag_names_another() {
     let unnamed = file.replace(r#","tenant":"globex""#, "");
     new.write("unnamed", &unnamed);
     new.write("mixed", &format!("{file}{unnamed}"));
+    new.write("blank", &file.replace(r#""globex""#, r#""""#));
 
+    new.refuse("operator", "import DIR/blank", &[], "a tenant with an empty name");
     new.refuse("acme", "import DIR/file", &[], "the tenant globex, in which the token has no role");
     new.refuse("operator", "import DIR/file", &[("CODEQ_TENANT", "acme")], "but CODEQ_TENANT is acme");
     new.refuse("operator", "import DIR/unnamed", &[], "the file does not name its tenant");

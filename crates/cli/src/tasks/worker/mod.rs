@@ -76,7 +76,7 @@ pub(crate) enum WorkerCommand {
     /// the task has them: CODEQ_TASK_BATCH_ID, CODEQ_TASK_DEPENDS_ON_FILE (a JSON file with the outcomes of its
     /// dependencies), CODEQ_TASK_SCHEDULE_ID, CODEQ_TASK_SCHEDULED_FOR, CODEQ_TASK_TRACEPARENT, CODEQ_TASK_LABELS (a
     /// JSON object), CODEQ_TASK_IDEMPOTENCY_KEY, CODEQ_TASK_EXPIRES_AT, CODEQ_TASK_LAST_ERROR, CODEQ_TASK_PROGRESS,
-    /// CODEQ_TASK_PROGRESS_TEXT.
+    /// CODEQ_TASK_PROGRESS_TEXT. With a named profile, the program also gets the worker's servers and token.
     #[command(after_help = "Examples:\n  \
         codeq worker run mail --slots 4 -- ./send-mail\n  \
         codeq worker run sums -- sh -c 'jq -r .path | xargs sha256sum'\n  \
@@ -209,7 +209,7 @@ impl Handler {
 async fn until_stopped(client: Client, args: &RunArgs) -> Result<(), CommandError> {
     let work = match &args.url {
         Some(url) => Work::Application(Application::new(url, args.secret_file.as_deref())?),
-        None => Work::Program(Program::find(&args.program)?),
+        None => Work::Program(Program::find(&args.program, args.endpoint.variables_of_profile()?)?),
     };
     let queues = args.command.as_ref().map(|names| names.split(',').map(str::to_owned).collect());
     let queues: Vec<String> = queues.unwrap_or_else(|| args.queue.clone());

@@ -6,6 +6,7 @@
 //! one.
 
 use std::convert::Infallible;
+use std::ffi::OsString;
 use std::fs::metadata;
 use std::io;
 use std::os::fd::AsFd;
@@ -45,6 +46,8 @@ const PIPE_BYTES_MAX: usize = 1 << 20;
 /// A program with its arguments.
 pub(super) struct Program {
     words: Vec<String>,
+    /// Changes to the environment that apply to every task.
+    variables: Vec<(&'static str, Option<OsString>)>,
     guard: Guard,
     /// The reason why the program can no longer be started.
     broken: watch::Sender<Option<String>>,
@@ -55,9 +58,9 @@ impl Program {
     ///
     /// # Errors
     /// The program does not exist or is not executable.
-    pub(super) fn find(words: &[String]) -> Result<Program> {
+    pub(super) fn find(words: &[String], variables: Vec<(&'static str, Option<OsString>)>) -> Result<Program> {
         find(&words[0], std::env::var_os("PATH").as_deref().unwrap_or("/bin:/usr/bin".as_ref()))?;
-        Ok(Program { words: words.to_vec(), guard: Guard::start(), broken: watch::Sender::new(None) })
+        Ok(Program { words: words.to_vec(), variables, guard: Guard::start(), broken: watch::Sender::new(None) })
     }
 
     /// The reason why the program can no longer be started.
@@ -141,7 +144,7 @@ impl Program {
     fn command(&self, environment: &TaskEnvironment) -> Command {
         let mut command = Command::new(&self.words[0]);
         command.args(&self.words[1..]);
-        for (name, value) in &environment.variables {
+        for (name, value) in self.variables.iter().chain(&environment.variables) {
             match value {
                 Some(value) => command.env(name, value),
                 None => command.env_remove(name),
