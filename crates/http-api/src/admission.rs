@@ -55,7 +55,8 @@ pub(super) async fn admit(
     }
     let mut names = named_tenants(head).filter(|_| action != Action::Open);
     let tenant = names.next();
-    if names.any(|other| Some(other) != tenant) {
+    // The parameter may choose one tenant for a client whose header names all.
+    if names.any(|other| other != ALL_TENANTS && Some(other) != tenant) {
         let detail = "the request names different tenants in its URL or its headers; name one";
         return Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")));
     }
