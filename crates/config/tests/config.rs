@@ -270,7 +270,12 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
         "sso.parameters" => ("prompt=consent".into(), sso_flags("")),
         "sso.token" => ("access".into(), sso_flags("")),
         "http.trustedProxies" => ("10.0.0.0/8".into(), Vec::new()),
-        "webhook.hmacSecret" | "webhook.previousSecrets" | "webhook.tenantKeys" => (config, Vec::new()),
+        "webhook.hmacSecret" | "webhook.tenantKeys" => (config, Vec::new()),
+        "webhook.previousSecrets" => {
+            let path = file.replace(".json", ".previous");
+            std::fs::write(&path, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("it can be written");
+            (path, Vec::new())
+        }
         "webhook.tenantSecrets" => {
             let path = file.replace(".json", ".secrets");
             std::fs::write(&path, "acme whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("it can be written");

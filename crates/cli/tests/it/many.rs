@@ -108,7 +108,7 @@ fn dead_letters_are_looked_through_redriven_and_purged() {
     let refused = server.run(&["dlq", "purge"]);
     assert_eq!(refused.status, Some(1), "{refused:?}");
     assert!(refused.output.contains("add --yes to confirm"), "{refused:?}");
-    let begun = server.json(&["dlq", "purge", "--yes", "--detach"]);
+    let begun = server.json(&["dlq", "purge", "--all", "--yes", "--detach"]);
     let id = begun["operationId"].as_str().expect("it has an id");
     assert_eq!(server.json(&["operation", "get", id, "--wait"])["changed"], 2);
     assert_eq!(first_cells(&server.run(&["operation", "list"]).output).len(), 3);
