@@ -179,10 +179,6 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
             batch_create_max: values.count("limits.batchCreate"),
             batch_results_max: values.count("limits.batchResults"),
             batch_claim_max: values.count("limits.batchClaim"),
-            large_claim_max: match values.is_given("limits.batchClaim") {
-                true => values.count("limits.batchClaim"),
-                false => api::v1::limits::LARGE_CLAIM_COUNT_MAX,
-            },
             delay_max: values.duration("queue.maxDelay"),
             waiters_max: values.count("limits.waiters"),
             waiters_per_tenant_max: values

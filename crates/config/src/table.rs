@@ -615,8 +615,7 @@ pub static SECTIONS: &[Section] = sections! {
             "Maximum length of an error message of a task. Longer ones are truncated";
         Node "limits.batchCreate": Int(1, 1000), Is("100"), "Maximum number of tasks in a batch creation";
         Node "limits.batchResults": Int(1, 1000), Is("100"), "Maximum number of results in a batch";
-        Node "limits.batchClaim": Int(1, 100), Is("10"),
-            "Maximum number of tasks in a batch claim. Unless this is set, a claim with `Prefer: count` gets up to 100";
+        Node "limits.batchClaim": Int(1, 100), Is("100"), "Maximum number of tasks that a claim gets";
         Node "limits.maxArtifacts": Int(0, 1000), Is("20"), "Maximum number of artifacts in a result";
         Node "limits.maxArtifactBytes": Size(KIB, 8 * MIB), Is("1MiB"), "Maximum size of an artifact";
         Node "artifacts.mode": Choice(&ARTIFACTS), Is("replicated"),

@@ -184,15 +184,6 @@ fn changes_that_need_a_restart_are_named() {
     assert_eq!(changed.needing_restart(&values(&[])), ["backup.keep"]);
 }
 
-/// Goal: `limits.batchClaim` limits every claim if it is set, also to its default value.
-#[test]
-fn a_given_limit_of_claims_applies_to_large_ones() {
-    let has_limit =
-        |flags: &[(String, String)], limit| with(flags).unwrap().contains(&format!("large_claim_max: {limit},"));
-    assert!(has_limit(&[], 100));
-    assert!(has_limit(&[("limits-batch-claim".into(), "10".into())], 10));
-}
-
 /// The effective settings with only these flags. `None`: they are refused.
 fn with(flags: &[(String, String)]) -> Option<String> {
     let inputs = Inputs { flags: flags.to_vec(), ..Inputs::default() };

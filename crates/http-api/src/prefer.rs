@@ -1,4 +1,4 @@
-//! Reads the preferences `return` and `count` of the header `Prefer` (RFC 7240). The server ignores all others.
+//! Reads the preference `return` of the header `Prefer` (RFC 7240). The server ignores all others.
 
 use hyper::HeaderMap;
 
@@ -16,11 +16,6 @@ impl Return {
     pub(crate) fn of(headers: &HeaderMap) -> Return {
         if value(headers, "return") == Some("minimal") { Return::Minimal } else { Return::Representation }
     }
-}
-
-/// Returns the number of tasks that a claim prefers to its field `count`.
-pub(crate) fn count(headers: &HeaderMap) -> Option<usize> {
-    value(headers, "count")?.parse().ok()
 }
 
 /// Returns the value of a preference, without its quotes. If the request repeats the preference, the first one counts.

@@ -337,18 +337,15 @@ pub fn invalid_body(detail: impl Into<String>) -> Box<Problem> {
 
 /// The problem for a request with more than `most` items.
 pub fn batch_too_large(most: usize) -> Box<Problem> {
-    too_many(format!("batch size exceeds maximum of {most}"), most == BATCH_ITEMS_MAX)
-}
-
-/// The problem for a claim of more than `most` tasks.
-pub fn count_too_large(most: usize) -> Box<Problem> {
-    too_many(format!("count exceeds maximum of {most}"), most == CLAIM_COUNT_MAX)
-}
-
-/// The limits that codeQ has too have its `error` texts.
-fn too_many(detail: String, is_limit_of_codeq: bool) -> Box<Problem> {
-    let error = if is_limit_of_codeq { detail.clone() } else { Code::BatchTooLarge.title().to_owned() };
+    let detail = format!("batch size exceeds maximum of {most}");
+    // The limit that codeQ has too has its `error` text.
+    let error = if most == BATCH_ITEMS_MAX { detail.clone() } else { Code::BatchTooLarge.title().to_owned() };
     Box::new(Problem::new(Code::BatchTooLarge, detail).error(error))
+}
+
+/// The problem for a claim of too many tasks.
+pub fn count_too_large() -> Box<Problem> {
+    Box::new(Problem::new(Code::BatchTooLarge, format!("count exceeds maximum of {CLAIM_COUNT_MAX}")))
 }
 
 /// Adds a prefix to a problem's field.

@@ -9,14 +9,11 @@ pub const PERCENT_MAX: u8 = 100;
 /// Maximum number of tasks, results or heartbeats in a request, unless the settings allow more.
 pub const BATCH_ITEMS_MAX: usize = 100;
 
-/// Maximum number of tasks in a claim, unless the settings allow more.
-pub const CLAIM_COUNT_MAX: usize = 10;
+/// Maximum `count` of a claim. The settings can shorten a claim further.
+pub const CLAIM_COUNT_MAX: usize = 100;
 
-/// Maximum number of tasks in a claim with `Prefer: count`, unless the settings name a limit.
-pub const LARGE_CLAIM_COUNT_MAX: usize = 100;
-
-/// Such a claim takes no further task if its tasks would exceed this size, in bytes.
-pub const LARGE_CLAIM_BYTES_MAX: usize = 4 << 20;
+/// A claim takes no further task if its tasks would exceed this size, in bytes.
+pub const CLAIM_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum number of artifacts in a result, unless the settings allow more.
 pub const ARTIFACTS_MAX: usize = 20;

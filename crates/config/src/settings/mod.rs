@@ -200,8 +200,6 @@ pub struct Limits {
     pub batch_results_max: usize,
     /// Tasks in one batch claim.
     pub batch_claim_max: usize,
-    /// Tasks in a batch claim that prefers more than its `count`.
-    pub large_claim_max: usize,
     /// Delay of a task.
     pub delay_max: Millis,
     /// Waiting requests (long polls) on this node. Claims and waits for results count apart.

@@ -177,11 +177,6 @@ fn named(key: &str) -> Vec<Value> {
                          `result` that the request contains. A task of an earlier request keeps its payload.";
             vec![header("Prefer", text(), about)]
         }
-        "preferCount" => {
-            let about =
-                "With `count=N`, the claim returns up to N tasks instead of `count`, within the server's limits.";
-            vec![header("Prefer", text(), about)]
-        }
         "deletionPolicy" => {
             let mut required = query("deletionPolicy", choice(&["Delete"]), "Confirms the deletion.");
             required["required"] = json!(true);

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use api::json::{Int, Seconds};
-use api::v1::limits::LARGE_CLAIM_BYTES_MAX;
+use api::v1::limits::{CLAIM_BYTES_MAX, CLAIM_COUNT_MAX};
 use api::v1::report::ClaimedTasks;
 use api::v1::task::Task;
 use api::v1::{ClaimBatchBody, ClaimBody};
@@ -19,7 +19,6 @@ use service::error::{MapField, count_too_large, invalid_body};
 use service::wire;
 
 use crate::call::Call;
-use crate::prefer;
 use crate::redirect::Redirects;
 use crate::reply::Reply;
 use crate::route::{ResponseBody, Route};
@@ -40,7 +39,7 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("claimTasks", "Claim several tasks")
         .quota(Quota::Claim)
-        .query(&["worker", "preferCount"])
+        .query(&["worker"])
         .takes::<ClaimBatchBody<'_>>()
         .returns::<ClaimedTasks<'_>>(200)
         .responds(204, ResponseBody::Nothing),
@@ -59,15 +58,12 @@ async fn claim_one(claiming: &Claiming, redirects: &Redirects, call: &Call) -> A
 
 async fn claim_several(claiming: &Claiming, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
     let body: ClaimBody<'_> = call.required_json()?;
-    let most = claiming.count_max();
     let count = match body.count {
-        Some(Int(count)) if count > most as i64 => return Err(count_too_large(most)),
-        Some(Int(count)) if count > 0 => count as u16,
+        Some(Int(count)) if count > CLAIM_COUNT_MAX as i64 => return Err(count_too_large()),
+        Some(Int(count)) if count > 0 => (count as usize).min(claiming.count_max()) as u16,
         _ => return Err(invalid_body("count is required and must be at least 1").map_field("count")),
     };
-    let larger = prefer::count(&call.head.headers).and_then(|preferred| claiming.larger_count(count, preferred));
-    let bytes_max = larger.map(|_| LARGE_CLAIM_BYTES_MAX);
-    let (position, grants) = claim(claiming, redirects, call, &body, larger.unwrap_or(count), bytes_max).await?;
+    let (position, grants) = claim(claiming, redirects, call, &body, count, Some(CLAIM_BYTES_MAX)).await?;
     if grants.is_empty() {
         return Ok(Reply::empty(204).at(position));
     }

@@ -299,7 +299,7 @@ async fn values_out_of_range_are_refused() {
         (("/tasks/claim/batch", json!({"count": 0})), 400, "invalid_body", Some("count")),
         (("/tasks/claim/batch", json!({"count": -1})), 400, "invalid_body", Some("count")),
         (("/tasks/claim/batch", json!({"count": null})), 400, "invalid_body", Some("count")),
-        (("/tasks/claim/batch", json!({"count": 11})), 400, "batch_too_large", None),
+        (("/tasks/claim/batch", json!({"count": 101})), 400, "batch_too_large", None),
         (("/tasks/claim/batch", json!({"count": u64::MAX})), 400, "batch_too_large", None),
         (("/tasks/claim/batch", json!({"count": 1, "commands": ["a b"]})), 400, "invalid_command", Some("commands[0]")),
         (("/tasks/{id}/heartbeat", json!({"leaseToken": "no token"})), 409, "lease_lost", None),

@@ -29,7 +29,6 @@ fn settings_with_budget(directory: &Path, budget: Option<u64>) -> Settings {
     let mut settings = settings_in(directory);
     settings.limits.memory_budget = budget;
     settings.limits.batch_create_max = 1_000;
-    settings.limits.batch_claim_max = 100;
     settings.limits.bulk_rate_max = RATE;
     settings
 }

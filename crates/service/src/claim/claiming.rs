@@ -112,11 +112,6 @@ impl Claiming {
         self.limits.batch_claim_max
     }
 
-    /// Returns the number of tasks for a request that prefers more than its `count`, if the limits allow more.
-    pub fn larger_count(&self, count: u16, preferred: usize) -> Option<u16> {
-        u16::try_from(preferred.min(self.limits.large_claim_max)).ok().filter(|&larger| larger > count)
-    }
-
     /// Checks a claim.
     ///
     /// # Errors
