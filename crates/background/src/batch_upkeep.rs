@@ -1,5 +1,5 @@
-//! The leader's duties for batches: move a shard to the current rules after an upgrade, wake dormant batches whose
-//! tasks were redriven, report those that have not ended, and end batches that nothing can continue.
+//! The leader's duties for batches: wake dormant batches whose tasks were redriven, report those that have not ended,
+//! and end batches that nothing can continue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,6 @@ use futures_util::future::join_all;
 use observe::metrics::Metrics;
 use queue::batches::record::Found;
 use queue::batches::{BatchDuties, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, batch_text, home_of};
-use queue::version::V0_5;
 use queue::{State, TaskId};
 use service::batches::stored;
 use service::find::{self, Search};
@@ -32,7 +31,7 @@ const GRACE_PERIOD: Millis = Millis(3_600_000);
 /// Number of tasks of a batch that a review reads at a time.
 const REVIEWED_PER_READ: usize = 1_000;
 
-/// Moves shards to the current rules, wakes the batches that the state machine names, and sets the metrics.
+/// Wakes the batches that the state machine names, and sets the metrics.
 pub(super) struct BatchWaking {
     shards: Shards,
     wakeup: Wakeup,
@@ -57,12 +56,6 @@ impl Duty for BatchWaking {
                 age = duties
                     .oldest_not_ended
                     .map_or(age, |created_at| age.max(shards.now().max(created_at) - created_at));
-                // The node refuses these while a member is older. The next turn repeats them.
-                if duties.is_legacy && duties.resident > 0 {
-                    let _ = shards.submit(shard, &operations::batch(BatchOp::Adopt)).await;
-                } else if !duties.is_legacy && !duties.is_current && shards.node().behind(V0_5).is_none() {
-                    let _ = shards.submit(shard, &operations::batch(BatchOp::AdoptReruns)).await;
-                }
                 let waking = duties.to_wake.iter().map(|id| stored::wake(shards, *id, Freshness::STALE));
                 has_woken |= join_all(waking).await.iter().any(Result::is_ok);
             }

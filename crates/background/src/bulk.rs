@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use base::rows::TableId;
 use base::{Millis, Position, ShardId};
-use cluster::view::{BUILD, NodeView};
 use cluster::{Freshness, Readers, Time};
 use queue::TaskView;
 use queue::admission::Demand;
@@ -76,15 +75,10 @@ impl BulkSteps {
         BulkSteps { shards, wakeup, rate_max, runs: HashMap::new(), counts: HashMap::new() }
     }
 
-    /// Deletes outdated operations of a shard. Members with an older version would keep them, and then disagree with
-    /// the others about whether the limit is reached. Therefore nothing is deleted until all members have this version.
+    /// Deletes outdated operations of a shard.
     async fn forget(&self, shard: ShardId) {
         let question = queries::outdated_bulk_operations(self.shards.now());
         let Ok((_, outdated)) = self.shards.read(shard, question, Freshness::STALE).await else { return };
-        let is_known = |node: &NodeView| node.build.as_deref() == Some(BUILD);
-        if outdated.is_empty() || !self.shards.node().inspect().nodes().nodes.iter().all(is_known) {
-            return;
-        }
         for Operation { tenant, id, .. } in &outdated {
             if !self.propose(shard, &operations::bulk_set_state(tenant, *id, BulkState::Succeeded, "")).await {
                 return;

@@ -1,16 +1,14 @@
 //! Keeps the reserves and the account current, makes the shards conserve while there is pressure, lets them page
-//! when a backlog grows, and gives them the rules of this version once all members have it.
+//! when a backlog grows, and gives them the edition of this release once all members have it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use base::ShardId;
 use cluster::{Freshness, ProgramAlarm};
 use observe::metrics::Metrics;
-use queue::FINE_SLICES_MAX;
 use queue::admission::ShardUsage;
-use queue::version::{V0_5, V0_6};
+use queue::{Edition, FINE_SLICES_MAX};
 use service::error::{LegacyErrorText, rejected};
 use service::shards::Shards;
 use service::usage::Usage;
@@ -39,8 +37,6 @@ pub(super) struct PressureWatch {
     /// The last reading of each shard.
     usage: Vec<ShardUsage>,
     has_warned_of_slices: bool,
-    /// A member has run version 0.4 or earlier. The files of a node that has joined it do not show that.
-    has_met_0_4: bool,
     /// When the account was read, and the least time until the next reading.
     account_read: Option<Instant>,
     account_pause: Duration,
@@ -56,7 +52,6 @@ impl PressureWatch {
             shards,
             metrics,
             has_warned_of_slices: false,
-            has_met_0_4: false,
             account_read: None,
             account_pause: Duration::ZERO,
             at_limit: None,
@@ -69,11 +64,7 @@ impl PressureWatch {
         let readings = shards.all().map(|shard| shards.read(shard, queries::usage(), Freshness::STALE));
         for (usage, reading) in self.usage.iter_mut().zip(futures_util::future::join_all(readings).await) {
             // A shard that is being replaced will need about as much as before.
-            if let Ok((position, read)) = reading {
-                if position.shard == ShardId(0) {
-                    let is_from_0_4 = read.is_from_0_4 || (read.has_old_rules && self.has_met_0_4);
-                    shards.defaults_choice().set_origin(is_from_0_4, !read.has_old_rules);
-                }
+            if let Ok((_, read)) = reading {
                 *usage = read;
             }
         }
@@ -86,15 +77,11 @@ impl PressureWatch {
             drop(shards.submit(shard, &operations::conserve(conserves)).await);
         }
         for shard in shards.led().filter(|shard| self.usage[usize::from(shard.0)].wants_paging) {
-            // This is refused while a member is older.
             drop(shards.submit(shard, &operations::allow_paging()).await);
         }
-        self.has_met_0_4 |= shards.node().older(V0_5).is_some();
-        // A node without peers adopts the rules in the first entry of its term, which can follow this reading.
-        let adopts = shards.node().peer_addr().is_some() && shards.node().behind(V0_6).is_none();
-        for shard in shards.led().filter(|shard| adopts && self.usage[usize::from(shard.0)].has_old_rules) {
-            let is_from_0_4 = self.has_met_0_4 || self.usage[usize::from(shard.0)].is_from_0_4;
-            drop(shards.submit(shard, &operations::adopt_rules(is_from_0_4)).await);
+        for shard in shards.led().filter(|shard| !shards.has_adopted(*shard, Edition::NEWEST)) {
+            // This is refused until every member has reported this release.
+            drop(shards.submit(shard, &operations::adopt()).await);
         }
         let is_coarse = self.usage.iter().any(|usage| usage.slices >= FINE_SLICES_MAX);
         if is_coarse && !std::mem::replace(&mut self.has_warned_of_slices, true) {

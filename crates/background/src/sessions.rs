@@ -67,7 +67,6 @@ impl SessionWatch {
         if count <= self.keep || (oldest_use > idle_since && forgotten.is_some()) {
             return false;
         }
-        // This fails while a member is older than version 0.5.
         if self.shards.submit(shard, &operations::forget_sessions(idle_since, self.keep)).await.is_err() {
             return false;
         }

@@ -229,9 +229,7 @@ pub trait StateMachine: Sized + Send + 'static {
         Self::newest()
     }
 
-    /// Returns a version that the applied entries require of every member. A leader proposes the operations of
-    /// [`StateMachine::after_outage`] and [`StateMachine::doubting_time`] only up to it, and with other members also
-    /// that of [`StateMachine::before_unconfirmed_step`].
+    /// Returns the version that the applied entries require of every member. The node refuses older members.
     fn members_since(&self) -> (u32, u32) {
         (0, 0)
     }
@@ -259,11 +257,11 @@ pub trait StateMachine: Sized + Send + 'static {
     /// The bytes are not an outcome, or this version does not know its kind.
     fn decode_outcome(bytes: &[u8]) -> Result<Self::Outcome, Malformed>;
 
-    /// Appends to `operation` the operation that gives the shard the rules of this version. A leader without other
-    /// members proposes it before [`StateMachine::opening`]. Returns false if there is none.
-    fn upgrading(&self, operation: &mut Vec<u8>) -> bool {
-        let _ = operation;
-        false
+    /// Returns the operations that end the old rules of the shard. A new leader proposes them before
+    /// [`StateMachine::opening`]. Unless it `is_alone`, every supported version must be able to apply them.
+    fn upgrading(&self, is_alone: bool) -> Vec<Vec<u8>> {
+        let _ = is_alone;
+        Vec::new()
     }
 
     /// Appends to `operation` the operation that a new leader proposes first. Returns false if there is none.

@@ -227,17 +227,10 @@ impl<S: StateMachine> Handle<S> {
         self.member(id).map_or_else(|| self.identity.node.clone(), |member| member.name)
     }
 
-    /// A member that runs an older version than `version` (major and minor), or that has not reported its version yet,
-    /// as the beginning of a sentence; `None`: no such member is known. Every member counts as at least 0.3, because
-    /// the node refuses older ones.
-    pub fn behind(&self, version: (u32, u32)) -> Option<String> {
-        self.state.membership.versions.behind(version)
-    }
-
-    /// Like [`Handle::behind`], but only for a member that has reported an older version, never for one whose version
-    /// is not known yet.
-    pub fn older(&self, version: (u32, u32)) -> Option<String> {
-        self.state.membership.versions.older(version)
+    /// See [`StateMachine::members_since`], as far as this node has applied the log of `shard`.
+    pub fn members_since(&self, shard: ShardId) -> (u32, u32) {
+        let status = self.state.published.status.borrow();
+        status.shards.iter().find(|status| status.shard == shard).map_or((0, 0), |status| status.members_since)
     }
 
     /// A consistent view of this node and of what it knows about the others.

@@ -226,7 +226,6 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
         metrics_need_token: values.flag("metrics.requireToken"),
         read_only: values.flag("readOnly"),
         spreads_queues: values.flag("spreadQueues"),
-        has_defaults_of_0_4: Some(values.text("defaults")).filter(|word| *word != "auto").map(|word| word == "0.4"),
         metrics_commands_max: values.count("metrics.maxCommands"),
         metrics_by_tenant: values.flag("metrics.tenantLabel"),
         shown: show::list(values),

@@ -208,7 +208,14 @@ static SSO_PARAMETERS: Rule = Rule {
     allowed: "name=value pairs separated by &, except those that the server sets, such as scope and state",
     fits: |text| sso::parameters(text).is_some(),
 };
-static DEFAULTS: Choices = Choices { known: &[("auto", "auto"), ("0.4", "0.4"), ("0.5", "0.5")], refused: &[] };
+static DEFAULTS: Choices = Choices {
+    known: &[("auto", "auto"), ("0.5", "auto")],
+    refused: &[(
+        "0.4",
+        "these defaults no longer exist; let your programs send savedState, force, whenFull and onRedrive as the \
+         changelog of 0.7.0 describes, then remove this setting",
+    )],
+};
 static SSO_TOKEN: Choices = Choices { known: &[("id", "id"), ("access", "access")], refused: &[] };
 static CLUSTER_STATE: Choices = Choices { known: &[("new", "new"), ("existing", "existing")], refused: &[] };
 
@@ -590,8 +597,7 @@ pub static SECTIONS: &[Section] = sections! {
             "Maximum number of entries in the history of a task. Entries in the middle are dropped first. 0 disables \
              the history";
         Node "defaults": Choice(&DEFAULTS), Is("auto"),
-            "Release whose defaults apply to edits, redrives, batches and schedules. auto is 0.4 for data that comes \
-             directly from 0.4.0 or earlier, and otherwise 0.5. Give all members the same value";
+            "Obsolete: requests have the same defaults on every server. A value that asks for others prevents the start";
         Node "queue.maxDelay": Duration(HOUR, 36_500 * DAY), Is("3650d"), "Maximum delay of a task";
         Cluster "queue.retention.completed": Duration(MINUTE, 3650 * DAY), Is("1d"),
             "Time for which completed tasks are kept";

@@ -580,6 +580,7 @@ mod tests {
             wants_checkpoint: false,
             waiting: 0,
             skipped: 0,
+            members_since: (0, 0),
         }
     }
 

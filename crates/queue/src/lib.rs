@@ -11,7 +11,7 @@
 //! | layer | content |
 //! |---|---|
 //! | `types` | the vocabulary: ids, operations, outcomes, queries, options, policies |
-//! | `format` | the bytes of operations, outcomes and checkpoint rows, and the version that introduced each |
+//! | `format` | the bytes of operations, outcomes and checkpoint rows |
 //! | `state` | the data structures in memory: tasks, queues, deadlines, limiters, slices of ended tasks |
 //! | `task` | `TaskStore`, which owns that state, and the transitions that keep it consistent |
 //! | `rules` | one function for each operation on tasks: what it checks, and which transitions it makes |
@@ -40,7 +40,8 @@
 //!
 //! - Only `task` changes a task, a queue or an index: the fields of `TaskStore` are private to it.
 //! - A feature sees its own state and the `Context` of the entry. It reaches tasks only through `features::access`.
-//! - A released operation keeps its bytes and its effect, because members of two versions apply the same log.
+//! - A released operation keeps its bytes, and its effect under each [`Edition`], because members of two versions apply
+//!   the same log. A layer keeps the rules of earlier editions in its private module `replay`.
 //!
 //! Reading order: `types/op.rs` and `types/outcome.rs`, `machine.rs`, `rules/create.rs`, `task/lifecycle.rs`, and then
 //! `features/feature.rs`.
@@ -67,13 +68,14 @@ mod reach;
 
 mod machine;
 
-pub use format::{codec, fit, record, version};
+pub use format::{codec, record};
 pub use machine::QueueMachine;
 pub use read::groups;
 pub use state::queue::QUEUES_MAX;
 pub use task::lifetime::FINE_SLICES_MAX;
 pub use task::paging::start::PAGING_HEAD;
 pub use types::backoff::{Backoff, BackoffPolicy};
+pub use types::edition::Edition;
 pub use types::id::{LeaseToken, TaskId, TaskKey};
 pub use types::op::Op;
 pub use types::outcome::Outcome;
@@ -222,7 +224,7 @@ pub mod listing {
 
 /// The conditions for the tasks of a list.
 pub mod search {
-    pub use crate::read::coarse_fingerprint::fingerprint;
     pub use crate::read::filter::{ALL_TENANTS, Filter, RetainedBy};
+    pub use crate::read::fingerprint::{fingerprint, is_fingerprint};
     pub use crate::read::payload_filter::{PayloadField, PayloadFilter};
 }

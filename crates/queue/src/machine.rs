@@ -17,7 +17,7 @@ use crate::features::list::Features;
 use crate::features::outbox;
 use crate::format::create::{is_creation, plain_creation};
 use crate::format::tables::SCHEMA;
-use crate::format::{codec, outcome_codec, version};
+use crate::format::{codec, outcome_codec};
 use crate::mirror;
 use crate::reach::References;
 use crate::read::capacity::{Capacity, NodeLimits};
@@ -32,6 +32,8 @@ use crate::task::store::TaskStore;
 use crate::types::admission::Footprint;
 use crate::types::batch_limits::BatchLimits;
 use crate::types::batches::BatchOp;
+use crate::types::callbacks::CallbackOp;
+use crate::types::edition::Edition;
 use crate::types::id::shard_of;
 use crate::types::op::Op;
 use crate::types::outcome::Outcome;
@@ -114,6 +116,11 @@ impl QueueMachine {
     /// restore adds one.
     pub fn epochs(&self) -> &[(u64, u64)] {
         &self.store.ids().epochs
+    }
+
+    /// Returns the edition of the shard.
+    pub fn edition(&self) -> Edition {
+        self.store.edition()
     }
 
     /// Returns whether the data comes directly from version 0.4 or earlier. Until [`Op::AdoptRules`] has decided that
@@ -245,6 +252,13 @@ impl QueueMachine {
                 observers.batches.postpone_deletion(*by);
                 Ok(Outcome::Done)
             }
+            Op::Adopt(edition) => {
+                store.adopt(*edition);
+                observers.batches.key_window = store.batch_key_window();
+                observers.batches.adopt_reruns(store.entry().index, store.clocks().schedule);
+                observers.callbacks.adopt();
+                Ok(Outcome::Done)
+            }
             Op::AdoptRules { is_from_0_4 } => {
                 store.adopt_rules(*is_from_0_4);
                 observers.batches.from_0_4_before = store.end_of_0_4();
@@ -281,7 +295,7 @@ impl QueueMachine {
                 outcome
             }
             Op::Callback(op) => observers.callbacks.apply(op, &mut TaskRecords::new(store)),
-            Op::PutValue(op) => values.put(op, store.has_adopted(), &mut store.context()),
+            Op::PutValue(op) => values.put(op, store.edition(), &mut store.context()),
             Op::DeleteValues(op) => Ok(values.delete(op, &mut store.context())),
             Op::Publish { tenant, channel, message } => {
                 channels.publish(tenant, channel, message, &mut store.context());
@@ -460,26 +474,23 @@ impl StateMachine for QueueMachine {
     }
 
     fn newest() -> (u32, u32) {
-        version::NEWEST
-    }
-
-    fn checkpoints_since() -> (u32, u32) {
-        version::V0_6
+        Edition::NEWEST.version()
     }
 
     fn members_since(&self) -> (u32, u32) {
-        if self.store.has_adopted() { version::V0_6 } else { version::ALWAYS }
+        self.edition().version()
     }
 
     fn digest(&self) -> Option<u64> {
         // A leader that has lost a schedule or a callback proposes nothing for it, so no transition would differ.
         let (schedules, callbacks) = (self.features.schedules.count(), self.features.observers.callbacks.count());
-        let values = self.features.values.digest();
-        self.store.digest().map(|transitions| transitions ^ (schedules as u64) << 32 ^ callbacks as u64 ^ values)
+        let batches = if self.edition() < Edition::V7 { 0 } else { self.features.observers.batches.digest() };
+        let features = (schedules as u64) << 32 ^ callbacks as u64 ^ self.features.values.digest() ^ batches;
+        self.store.digest().map(|transitions| transitions ^ features)
     }
 
     fn since(operation: &[u8]) -> (u32, u32) {
-        version::since(operation)
+        codec::decode(operation).map_or(Edition::NEWEST, |op| op.edition()).version()
     }
 
     fn originator(operation: &[u8]) -> u64 {
@@ -494,11 +505,15 @@ impl StateMachine for QueueMachine {
         outcome_codec::decode(bytes)
     }
 
-    fn upgrading(&self, operation: &mut Vec<u8>) -> bool {
-        if !self.store.has_adopted() {
-            codec::encode(&Op::AdoptRules { is_from_0_4: self.is_from_0_4() }, operation);
-        }
-        !self.store.has_adopted()
+    fn upgrading(&self, is_alone: bool) -> Vec<Vec<u8>> {
+        let observers = &self.features.observers;
+        let adoptions = [
+            (self.edition() < Edition::V6, Op::AdoptRules { is_from_0_4: self.is_from_0_4() }),
+            (!observers.batches.has_adopted(), Op::Batch(BatchOp::AdoptReruns)),
+            (!observers.callbacks.has_adopted(), Op::Callback(CallbackOp::Adopt)),
+            (is_alone && self.edition() < Edition::NEWEST, Op::Adopt(Edition::NEWEST)),
+        ];
+        adoptions.iter().filter(|(is_due, _)| *is_due).map(|(_, op)| codec::encoded(op)).collect()
     }
 
     fn opening(&self, operation: &mut Vec<u8>) -> bool {
@@ -518,7 +533,9 @@ impl StateMachine for QueueMachine {
     }
 
     fn after_outage(&self, length: Millis, operation: &mut Vec<u8>) -> bool {
-        let matters = self.store.tasks().len() > 0 || self.features.observers.batches.has_closed();
+        let has_timers = self.store.tasks().len() > 0 || self.features.observers.batches.has_closed();
+        // Under the earlier rules, the clock lags after sleep, so `length` is not that of the outage.
+        let matters = has_timers && self.edition() >= Edition::V6;
         if matters {
             codec::encode(&Op::CountOutage(length), operation);
         }

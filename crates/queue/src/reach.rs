@@ -128,6 +128,7 @@ impl References<'_> {
             | Op::Configure(_)
             | Op::Conserve(_)
             | Op::AllowPaging { .. }
+            | Op::Adopt(_)
             | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)

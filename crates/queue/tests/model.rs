@@ -1441,6 +1441,9 @@ fn run_half(half: u8) {
             if place == upgrade.saturating_mul(2) {
                 world.apply(&Op::AdoptRules { is_from_0_4: false }, false)?;
             }
+            if place == upgrade.saturating_add(50) {
+                world.apply(&Op::Adopt(queue::Edition::NEWEST), false)?;
+            }
             world.run(step, *joined)?;
         }
         Ok(())

@@ -504,4 +504,6 @@ pub struct ShardStatus {
     pub waiting: usize,
     /// Number of entries that were skipped because their header holds another term. More than 0 indicates a fault.
     pub skipped: u64,
+    /// See [`StateMachine::members_since`]. `(0, 0)` while the state is not loaded.
+    pub members_since: (u32, u32),
 }

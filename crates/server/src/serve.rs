@@ -24,7 +24,6 @@ use observe::traces::Traces;
 use queue::QueueMachine;
 use queue::admission::Footprint;
 use service::claim::give_back;
-use service::defaults::DefaultsChoice;
 use service::room::Rooms;
 use service::shards::{Knowledge, Shards};
 use service::shared_state::SharedState;
@@ -92,9 +91,8 @@ impl Server {
         let recent = Arc::new(RecentActivity::default());
         let metrics = Arc::new(Metrics::new(settings.metrics_commands_max, settings.metrics_by_tenant));
         let mut observers: Vec<Arc<dyn Observer>> =
-            vec![signals.clone(), feed.clone(), webhooks.clone(), traces.clone(), recent.clone(), metrics.clone()];
-        let defaults = Arc::new(DefaultsChoice::new(settings.has_defaults_of_0_4));
-        let knowledge = Knowledge { epochs: Arc::default(), spread: Arc::default(), defaults };
+            vec![signals.clone(), feed.clone(), traces.clone(), recent.clone(), metrics.clone()];
+        let knowledge = Knowledge { epochs: Arc::default(), spread: Arc::default() };
         if settings.node.shards > 1 {
             observers.push(knowledge.spread.clone());
         }

@@ -130,11 +130,6 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         Rejection::BatchSealed => {
             Problem::new(Code::BatchSealed, "the batch is sealed or cancelled; create another one for further tasks")
         }
-        Rejection::BatchFull => {
-            let detail = "the shard has reached a limit of batches of version 0.3, which applies until all members are \
-                          upgraded; retry after some batches have ended";
-            Problem::new(Code::NoSpace, detail).retry_after(60_000)
-        }
         Rejection::BatchLimit(limit) => batch_limit(*limit),
         // A redrive of the task has not reached its batch yet, or the lease has just ended.
         Rejection::BatchDormant | Rejection::ParentEnded => return unavailable(Unavailable::Overloaded),
@@ -215,7 +210,8 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             let detail = "this node does not know the current shards of the queue yet; retry the request";
             Problem::new(Code::Overloaded, detail).retry_after(1000)
         }
-        Rejection::IsSpread => *unavailable(Unavailable::Upgrading),
+        // Only the rules of old logs have these.
+        Rejection::IsSpread | Rejection::BatchFull => *unavailable(Unavailable::Upgrading),
         Rejection::TooManySpread => {
             let detail = format!("the cluster has spread {SPREAD_QUEUES_MAX} queues, which is the limit; omit spread");
             Problem::new(Code::PolicyInvalid, detail).field("spread")
@@ -290,7 +286,8 @@ pub fn unavailable(why: Unavailable) -> Box<Problem> {
         }
         Unavailable::Upgrading => Problem::new(
             Code::UpgradeInProgress,
-            "a member runs an older version that does not support this request; upgrade it, then retry the request",
+            "a member may run an older version that does not support this request; find it with `codeq version \
+             --all`, upgrade it, then retry the request",
         )
         .retry_after(1000),
         Unavailable::Unknown => Problem::new(

@@ -4,7 +4,7 @@ use api::{Code, Problem};
 
 use crate::shards::Shards;
 
-/// Names the leader, the lost quorum or the outdated member in `problem`, where they are its cause.
+/// Names the leader or the lost quorum in `problem`, where they are its cause.
 pub fn explain(shards: &Shards, problem: &mut Problem) {
     match problem.code {
         Code::NoLeader => {
@@ -21,7 +21,6 @@ pub fn explain(shards: &Shards, problem: &mut Problem) {
             problem.hint =
                 Some("start the other nodes of the cluster, or name one that runs: codeq join ADDRESS".into())
         }
-        Code::UpgradeInProgress => shards.versions().explain_upgrade(problem),
         Code::Draining | Code::NotReady | Code::Overloaded | Code::TooStale => {
             let look = shards.node().inspect();
             if let (Code::TooStale, Some(why)) = (problem.code, look.why_behind(look.id)) {

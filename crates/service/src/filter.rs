@@ -9,6 +9,7 @@ use auth::Action;
 use config::settings::Names;
 use queue::batches::batch_id;
 use queue::outcome::State;
+use queue::search::is_fingerprint;
 use queue::search::{Filter, PayloadField};
 use queue::{TaskId, TaskKey};
 
@@ -104,7 +105,9 @@ impl FilterBuilder {
             }
             "fingerprint" => {
                 let number = u64::from_str_radix(value, 16).ok().filter(|_| value.len() == 16);
-                once(&mut filter.fingerprint, name, number.ok_or_else(|| bad(name, value, "16 hexadecimal digits"))?)?;
+                let expected = "a fingerprint from the current list of groups; list the groups again";
+                let number = number.filter(|number| is_fingerprint(*number));
+                once(&mut filter.fingerprint, name, number.ok_or_else(|| bad(name, value, expected))?)?;
             }
             "label" => put_label(&mut filter.labels, value)?,
             "topic" => once(&mut filter.dead_letter_topic, name, Arc::from(value))?,

@@ -38,7 +38,6 @@ pub mod queries;
 pub mod reading;
 pub mod shards;
 pub mod spread;
-mod version_gate;
 mod writing;
 
 // What requests share.
@@ -47,8 +46,6 @@ pub mod artifacts;
 pub mod caller;
 pub mod checks;
 pub mod cursor;
-mod data_origin;
-pub mod defaults;
 pub mod dialect;
 pub mod error;
 pub mod explain;

@@ -16,9 +16,8 @@ use queue::queue_policy::{PolicyView, Quota, TenantLimits};
 use queue::schedules::{Declare, ScheduleOp, SetOwned};
 use queue::subscriptions::SubscriptionOp;
 use queue::values::{DeleteValues, PutValue, Stored};
-use queue::version::Version;
 use queue::webhooks::CallbackOp;
-use queue::{Op, Outcome, Rejection, TaskId, TaskKey, TaskView, codec};
+use queue::{Edition, Op, Outcome, Rejection, TaskId, TaskKey, TaskView, codec};
 
 /// Bytes that most operations need without a payload.
 const OPERATION_BYTES: usize = 128;
@@ -31,7 +30,7 @@ pub struct Proposal<'a, T> {
 
 enum Body<'a> {
     Op(Op<'a>),
-    Encoded { bytes: Vec<u8>, since: Version },
+    Encoded(Vec<u8>),
 }
 
 /// An artifact of a result, with its content unless it is elsewhere.
@@ -42,20 +41,11 @@ impl<'a, T> Proposal<'a, T> {
         Proposal { body: Body::Op(op), outcome_type: OutcomeType(read) }
     }
 
-    /// Returns the first version that can apply the operation.
-    pub fn since(&self) -> Version {
-        match &self.body {
-            Body::Op(op) => op.since(),
-            Body::Encoded { since, .. } => *since,
-        }
-    }
-
     /// Returns the same operation without references to its request.
     pub(crate) fn into_owned(self) -> Proposal<'static, T> {
-        let since = self.since();
         let mut bytes = Vec::with_capacity(self.size_hint());
         self.encode(&mut bytes);
-        Proposal { body: Body::Encoded { bytes, since }, outcome_type: self.outcome_type }
+        Proposal { body: Body::Encoded(bytes), outcome_type: self.outcome_type }
     }
 
     /// Returns false for the tasks of a batch. Their service admits them, because only it can recognise the repeat of a
@@ -68,14 +58,14 @@ impl<'a, T> Proposal<'a, T> {
         match &self.body {
             Body::Op(Op::Create(create)) => OPERATION_BYTES + create.payload.len() + create.webhook.len(),
             Body::Op(_) => OPERATION_BYTES,
-            Body::Encoded { bytes, .. } => OPERATION_BYTES + bytes.len(),
+            Body::Encoded(bytes) => OPERATION_BYTES + bytes.len(),
         }
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match &self.body {
             Body::Op(op) => codec::encode(op, out),
-            Body::Encoded { bytes, .. } => out.extend_from_slice(bytes),
+            Body::Encoded(bytes) => out.extend_from_slice(bytes),
         }
     }
 
@@ -246,7 +236,7 @@ pub fn readmit(redrive: Redrive<'_>) -> Proposal<'_, Arc<TaskView>> {
     Proposal::new(Op::Readmit(redrive), changed_task)
 }
 
-/// Returns an ended task to its queue, as version 0.4 does.
+/// Returns an ended task to its queue by force.
 pub fn redrive(redrive: Redrive<'_>) -> Proposal<'_, Arc<TaskView>> {
     Proposal::new(Op::Redrive(redrive), changed_task)
 }
@@ -450,9 +440,9 @@ pub fn conserve(begins: bool) -> Proposal<'static, ()> {
     Proposal::new(Op::Conserve(begins), done)
 }
 
-/// Makes a shard follow the rules of this version.
-pub fn adopt_rules(is_from_0_4: bool) -> Proposal<'static, ()> {
-    Proposal::new(Op::AdoptRules { is_from_0_4 }, done)
+/// Makes a shard follow the rules of this release. The node refuses it until every member has reported that release.
+pub fn adopt() -> Proposal<'static, ()> {
+    Proposal::new(Op::Adopt(Edition::NEWEST), done)
 }
 
 /// Lets the replicas of a shard keep a backlog on disk.

@@ -10,16 +10,14 @@ use futures_util::future::{Either, FutureExt};
 use queue::admission::Demand;
 use queue::id::shard_of;
 use queue::search::Filter;
-use queue::{Op, Outcome, QueueMachine, Rejection, TaskId, codec};
+use queue::{Edition, Op, Outcome, QueueMachine, Rejection, TaskId, codec};
 
 use crate::admission::{Admission, Refusal};
-use crate::defaults::DefaultsChoice;
 use crate::epochs::Epochs;
 use crate::error::{LegacyErrorText, task_not_found, unavailable};
 use crate::operations::Proposal;
 use crate::queries::{self, Question};
 use crate::spread::{SpreadQueue, SpreadQueues};
-use crate::version_gate::VersionGate;
 
 /// A node of the cluster that replicates the queues.
 pub type Node = Handle<QueueMachine>;
@@ -35,7 +33,6 @@ pub struct Shards {
     lane: Option<LaneId>,
     epochs: Arc<Epochs>,
     spread: Arc<SpreadQueues>,
-    defaults: Arc<DefaultsChoice>,
     admission: Admission,
     clock: Clock,
     propose_timeout: Millis,
@@ -48,8 +45,6 @@ pub struct Knowledge {
     pub epochs: Arc<Epochs>,
     /// The spread queues.
     pub spread: Arc<SpreadQueues>,
-    /// The defaults of requests.
-    pub defaults: Arc<DefaultsChoice>,
 }
 
 impl Knowledge {
@@ -57,8 +52,12 @@ impl Knowledge {
     pub fn load(&self, machine: &QueueMachine) {
         self.epochs.set(machine);
         self.spread.set(machine);
-        if machine.shard() == ShardId(0) {
-            self.defaults.set_origin(machine.is_from_0_4(), false);
+        if machine.shard() == ShardId(0) && machine.edition() < Edition::V7 && machine.is_from_0_4() {
+            tracing::warn!(
+                event = "queue.defaults.changed",
+                "the data comes from version 0.4 or earlier, whose defaults no longer apply; a program that relies on \
+                 them must send savedState, force, whenFull and onRedrive: see the changelog of 0.7.0"
+            );
         }
     }
 }
@@ -66,14 +65,13 @@ impl Knowledge {
 impl Shards {
     /// Returns the shards of `node`, which was started with `config`.
     pub fn new(node: Node, config: &NodeConfig, knowledge: Knowledge) -> Shards {
-        let Knowledge { epochs, spread, defaults } = knowledge;
+        let Knowledge { epochs, spread } = knowledge;
         Shards {
             admission: Admission::new(node.clone()),
             node,
             lane: None,
             epochs,
             spread,
-            defaults,
             clock: config.clock.clone(),
             propose_timeout: config.propose_timeout,
         }
@@ -89,9 +87,10 @@ impl Shards {
         &self.node
     }
 
-    /// Returns the gate for requests that an older member cannot apply.
-    pub(crate) fn versions(&self) -> VersionGate<'_> {
-        VersionGate::of(&self.node)
+    /// Returns whether `shard` has adopted `edition`, as far as this node has applied its log. Until then, a request
+    /// proposes what the edition before would, or gets `upgrade_in_progress`.
+    pub fn has_adopted(&self, shard: ShardId, edition: Edition) -> bool {
+        self.node.members_since(shard) >= edition.version()
     }
 
     /// Returns the node's monotonic time, which tests can advance.
@@ -150,11 +149,6 @@ impl Shards {
 
     pub(crate) fn spread_queues(&self) -> &SpreadQueues {
         &self.spread
-    }
-
-    /// Returns what chooses the defaults that depend on the release.
-    pub fn defaults_choice(&self) -> &DefaultsChoice {
-        &self.defaults
     }
 
     /// Returns whether `id` can be the id of a task of this cluster.
@@ -276,10 +270,9 @@ impl Shards {
                 ApiResult::Ok(self.submit_all(shard, operations, None).await)
             })),
         };
-        let since = proposal.since();
         let outcome_type = proposal.outcome_type();
         async move {
-            let (position, mut outcomes) = submitted.await?.map_err(|why| self.versions().not_executed(since, why))?;
+            let (position, mut outcomes) = submitted.await?.map_err(unavailable)?;
             Ok((position, outcome_type.read(outcomes.pop()).map_err(unavailable)?))
         }
     }

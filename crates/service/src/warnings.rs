@@ -1,6 +1,6 @@
 //! Warnings: the parts of an accepted request that the server changed or ignored.
 //!
-//! A request that an earlier release or codeQ accepts must not fail, and must not change in silence either. Its answer
+//! A request that the last release or codeQ accepts must not fail, and must not change in silence either. Its answer
 //! lists the differences in the member `warnings`, and the log has them for clients that read no answers.
 
 use std::collections::BTreeMap;

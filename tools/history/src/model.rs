@@ -44,6 +44,7 @@ use queue::options::Progress;
 use queue::outbox::OutboxOp;
 use queue::outcome::{Depth, Grant, QueueStats};
 use queue::policy::LeaseBounds;
+use queue::webhooks::CallbackOp;
 use queue::{
     Backoff, BackoffPolicy, LeaseToken, Op, Outcome, Payload, Query, Rejection, State, TaskId, TaskKey, TaskView,
 };
@@ -173,6 +174,11 @@ impl<'a> Model<'a> {
                 Ok(Outcome::Configured)
             }
             Op::PostponeDeletion(by) => Ok(self.postpone_deletion(by.0)),
+            Op::Adopt(_) => {
+                self.has_adopted = true;
+                self.adopt_reruns();
+                self.callback(&CallbackOp::Adopt)
+            }
             Op::AdoptRules { .. } => {
                 self.has_adopted = true;
                 Ok(Outcome::Done)

@@ -231,6 +231,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
     matches!(
         op,
         Op::Configure(_)
+            | Op::Adopt(_)
             | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)

@@ -57,22 +57,14 @@ fn outcome_of(response: Response) -> Option<Outcome> {
 impl World {
     pub(crate) fn run_batches(&mut self, n: usize, shard: ShardId) {
         let duties = self.process(n).batch_duties(shard);
-        let must_adopt = self.is_upgraded() && !duties.is_current;
-        let has_requests = self.healed.is_none() && !must_adopt;
-        if must_adopt {
-            self.reach_if(&[(duties.resident > 0, "batch-upgraded")]);
-            self.propose_op(n, shard, &Op::Batch(BatchOp::AdoptReruns));
-        } else if duties.is_legacy && self.rng.one_in(100) {
-            self.reach_if(&[(duties.resident > 0, "batch-adopted")]);
-            self.propose_op(n, shard, &Op::Batch(BatchOp::Adopt));
-        }
+        let has_requests = self.healed.is_none();
         if has_requests && self.rng.one_in(8) {
-            self.change_batch(n, shard, duties.is_legacy);
+            self.change_batch(n, shard);
         }
-        if has_requests && !duties.is_legacy && self.rng.one_in(2) {
-            self.add_children(n, shard, duties.is_current);
+        if has_requests && self.rng.one_in(2) {
+            self.add_children(n, shard);
         }
-        if has_requests && duties.is_current && self.rng.one_in(4) {
+        if has_requests && self.rng.one_in(4) {
             self.repair_batch(n, shard);
         }
         if self.rng.one_in(20) {
@@ -195,7 +187,7 @@ impl World {
     }
 
     /// Creates a batch with tasks in any queues and with callback tasks, adds tasks to one, or cancels one.
-    fn change_batch(&mut self, n: usize, home: ShardId, is_legacy: bool) {
+    fn change_batch(&mut self, n: usize, home: ShardId) {
         let which = self.rng.below(IDS);
         let id = new_id(home, [which as u8; 16]);
         let tenant = &format!("t{}", which % self.options.tenants);
@@ -209,14 +201,14 @@ impl World {
             let key = self.rng.below(200) as u8;
             let (key, is_sealed) = ([key; 16], key < 130);
             let request = AddTasks { tenant, id, is_new: what < 5, absent_at, key, is_sealed, ..AddTasks::default() };
-            self.with_tasks(request, is_legacy, None)
+            self.with_tasks(request, None)
         };
         self.propose_change(n, id, id, &op, None);
     }
 
     /// Lets a task of a batch or of one of its child batches add tasks or a child batch. Most such tasks run, and some
     /// repeat an earlier request.
-    fn add_children(&mut self, n: usize, home: ShardId, is_current: bool) {
+    fn add_children(&mut self, n: usize, home: ShardId) {
         let mut id = new_id(home, [self.rng.below(IDS) as u8; 16]);
         let (tenant, task) = loop {
             let Some(Found::Resident(batch)) = self.find_batch(n, id) else { return };
@@ -242,7 +234,7 @@ impl World {
             mark = "batch-child";
         }
         let target = request.id;
-        let op = self.with_tasks(request, false, is_current.then_some(task.run));
+        let op = self.with_tasks(request, Some(task.run));
         self.propose_change(n, id, target, &op, Some(mark));
     }
 
@@ -303,7 +295,7 @@ impl World {
     /// Encodes a request with some tasks. Those of a new batch have names, and callback tasks follow them. Most
     /// depend on one of the first two tasks of the batch, and some on all. `run`: that of the adding task, under the
     /// rules of version 0.5. Some of its children have the same names.
-    fn with_tasks(&mut self, request: AddTasks<'_>, is_legacy: bool, run: Option<u32>) -> Vec<u8> {
+    fn with_tasks(&mut self, request: AddTasks<'_>, run: Option<u32>) -> Vec<u8> {
         const NAMES: [&str; 2] = ["a", "b"];
         let AddTasks { tenant, is_new, .. } = request;
         let count = 1 + self.rng.below(if is_new { 8 } else { 3 }) as usize;
@@ -313,20 +305,20 @@ impl World {
         let has_names = is_new || (run.is_some() && rng.one_in(2));
         let tasks = queues.iter().enumerate().map(|(place, (_, command, shard))| {
             let when = place.checked_sub(5).map(|place| When::NAMES[place].0);
-            let if_failed = IfFailed::NAMES[rng.below(if is_legacy { 1 } else { 3 }) as usize].0;
+            let if_failed = IfFailed::NAMES[rng.below(3) as usize].0;
             let name = NAMES[usize::from(place > 1 && rng.one_in(3))];
             let depends = when.is_none() && place > 0 && !rng.one_in(3);
             NewPart {
                 name: NAMES.get(place).filter(|_| has_names).copied().unwrap_or_default(),
                 depends_on: depends.then_some(DependsOn { name, if_failed }).into_iter().collect(),
-                after_all: (when.is_none() && !is_legacy && rng.one_in(5)).then_some(if_failed),
+                after_all: (when.is_none() && rng.one_in(5)).then_some(if_failed),
                 when,
                 shard: *shard,
                 task: Create::new(tenant, command, payload.as_bytes()),
             }
         });
         let mut request = AddTasks { tasks: tasks.collect(), ..request };
-        request.keeps_runs = is_new && request.parent.is_none() && count.is_multiple_of(3) && self.is_upgraded();
+        request.keeps_runs = is_new && request.parent.is_none() && count.is_multiple_of(3);
         if let Some(run) = run {
             reruns::identify_children(&mut request, run, self.rng.next_u64());
         }

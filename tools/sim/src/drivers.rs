@@ -33,7 +33,7 @@ pub(crate) const DUTIES: &[Duty] = &[
     Duty { is_enabled: |options| options.schedules > 0, interval: 300_000, perform: World::run_schedules },
     Duty { is_enabled: |options| options.batches > 0, interval: 100_000, perform: World::run_batches },
     Duty { is_enabled: |options| options.pressure > 0, interval: 300_000, perform: World::run_pressure },
-    Duty { is_enabled: |options| options.upgrade_ms > 0, interval: 5_000_000, perform: World::run_upgraded },
+    Duty { is_enabled: |options| options.operators > 0, interval: 5_000_000, perform: World::run_upkeep },
     Duty { is_enabled: Options::has_paging, interval: 1_000_000, perform: World::run_paging },
     Duty {
         is_enabled: |options| options.has_spread() && options.batches == 0,
@@ -41,11 +41,7 @@ pub(crate) const DUTIES: &[Duty] = &[
         perform: World::run_outbox,
     },
     Duty { is_enabled: |options| options.values > 0, interval: 100_000, perform: World::run_values },
-    Duty {
-        is_enabled: |options| options.upgrade_ms * options.rules > 0,
-        interval: 500_000,
-        perform: World::adopt_rules,
-    },
+    Duty { is_enabled: |options| options.upgrade_ms > 0, interval: 500_000, perform: World::adopt },
 ];
 
 /// Delay after a failed try of a callback, and the last try.
@@ -147,9 +143,6 @@ impl World {
     fn run_callbacks(&mut self, n: usize, shard: ShardId) {
         let of = CallbacksOf { has_failed: Some(false), limit: DUE_MAX, ..CallbacksOf::default() };
         let Some(Answer::Callbacks(page)) = self.process(n).query(shard, &Query::Callbacks(of)) else { return };
-        if !page.has_begun {
-            self.propose_op(n, shard, &Op::Callback(CallbackOp::Adopt));
-        }
         for callback in page.found {
             // Without entries, the clock of the state stands still.
             let wait = 1_000 * callback.due.0.saturating_sub(page.now.0);
@@ -222,7 +215,7 @@ impl World {
         let of = ScheduleName { tenant, command, name };
         let task = Create::new(tenant, command, b"\"slot\"");
         let set = SetSchedule { name, rule: &rule, missed, request: "{}", task };
-        if what < 2 && self.is_upgraded() {
+        if what < 2 {
             let (owner, takes_over) = (["o0", "o1"][what as usize], self.rng.one_in(2));
             let schedules = vec![([self.rng.below(3) as u8; 16], set)];
             return self.propose_op(n, shard, &Op::SetOwned(SetOwned { tenant, owner, takes_over, schedules }));

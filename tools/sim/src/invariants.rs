@@ -243,14 +243,12 @@ impl World {
         if status.skipped > 0 {
             return self.blame("I8", n, at, "has skipped an entry");
         }
-        let has_upgrade = self.options.upgrade_ms > 0;
         let Some(machine) = self.process(n).machine(at.0) else {
             self.process(n).paged.remove(&at.0);
             return;
         };
-        let usage = has_upgrade.then(|| usage(machine));
-        let features = usage.as_ref().map_or(0, |usage| upgrade::hash(machine, usage));
-        let paged = usage.map_or(0, |usage| usage.paged_tasks);
+        let usage = usage(machine);
+        let (features, paged) = (upgrade::hash(machine, &usage), usage.paged_tasks);
         let due = machine.next_due();
         let deadline = Deadline { time: due.schedule.map_or(u64::MAX, |time| time.0), is_exact: paged == 0 };
         let (state, past) = (hash(machine, due), past_deadline(due, machine.stamps()));

@@ -6,7 +6,7 @@
 //! 1. [`options`] defines what a seed draws, and `world` runs the events.
 //! 2. `process` is a node, and `directory` its data. `start` begins and ends its processes, `turns` runs their loops,
 //!    and `drivers` and [`batches`] do the work of leaders beside the log. `meeting` brings nodes together.
-//!    `upgrade` decides when they propose what version 0.5 does, and [`reruns`] builds its requests for batches.
+//!    `upgrade` decides when they adopt the newest edition, and [`reruns`] builds its requests for batches.
 //! 3. `clients` send each `request`, and `edge` takes it through the cluster.
 //! 4. `network`, [`disk`], `checkpoint` and `clock` replace the environment.
 //! 5. `faults` is the nemesis, which speaks the language of [`script`]. `illness` has the faults of nodes that run on.

@@ -58,13 +58,13 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     K09-transfer K09-behind K10 K11 K12 K13 K14 K15 K16-happened K16-not K17 K19 K20 K21 K22 K23-moved K23-held \
     K23-dead K23-changed K24 K25-redrive K25-purge-dead K25-purge K25-cancel K26-leader K26-resumed K26-skipped \
     K26-again K27 K28 K29 beats callback callback-failed dispatched lost disordered checkpoint installed torn-tail \
-    refused-damage admitted replayed redriven batch-adopted batch-closed batch-result batch-woken batch-report-parked \
+    refused-damage admitted replayed redriven batch-closed batch-result batch-woken batch-report-parked \
     batch-repeated-late batch-expired-resident batch-expired-dormant batch-limit-Tasks batch-limit-Bytes \
     batch-limit-TenantBatches batch-limit-TenantTasks batch-limit-TenantBytes batch-limit-AfterAll \
     batch-limit-Depth batch-grown batch-child batch-parent-ended batch-page batch-behind \
     elected-early schedule-ended reported-hung reported-slow incomplete-log rebuilt \
     refused-memory refused-disk refused-quota left-out pressure-repeat pressure-drained conserving overdue-leader \
-    overdue-follower overdue-waits K30-key K30-barred K30-room K30-delayed batch-upgraded batch-held batch-rerun \
+    overdue-follower overdue-waits K30-key K30-barred K30-room K30-delayed batch-held batch-rerun \
     batch-skipped batch-superseded batch-recognised evicted entry-waited query-waited paged-start paged-install \
     fetch-hung fetch-damaged fetch-outdated spill-read spread-task wrong-shard K06-threads";
 
@@ -149,7 +149,6 @@ fn options(seed: u64, arguments: &Arguments) -> Options {
             options.threads *= u64::from(words.contains("threads"));
             options.spread *= u64::from(words.contains("spread"));
             options.values *= u64::from(words.contains("values"));
-            options.rules *= u64::from(words.contains("rules"));
         }
         arguments.sets.iter().try_for_each(|set| options.set(set))?;
         Ok(options)

@@ -197,20 +197,18 @@ options! {
     batches: calm 0, drawn u64::from(storm_ms.is_multiple_of(3));
     /// 1: saves are small, and room is scarce at times. [`Options::draw`] draws it with a generator of its own.
     pressure: calm 0, drawn 0;
-    /// Time from which nodes propose what version 0.5 does; 0: never. It has a generator of its own, too.
+    /// Time from which leaders propose the newest edition; 0: never. It has a generator of its own, too.
     upgrade_ms: calm 0, drawn 0;
-    /// 1: after the upgrade, nodes keep tasks only in their checkpoints. It also has a generator of its own.
+    /// 1: nodes keep tasks only in their checkpoints. It also has a generator of its own.
     paging: calm 0, drawn 0;
     /// Threads of each kind for the shards. It also has a generator of its own.
     threads: calm 1, drawn 1;
-    /// 1: after the upgrade, queues are spread over the shards. It also has a generator of its own.
+    /// 1: queues are spread over the shards. It also has a generator of its own.
     spread: calm 0, drawn 0;
-    /// 1: after the upgrade, leaders write values. It also has a generator of its own.
+    /// 1: leaders write values. It also has a generator of its own.
     values: calm 0, drawn 0;
     /// 1: all tasks have one of three fairness keys. It also has a generator of its own.
     floods: calm 0, drawn 0;
-    /// 1: the upgrade is to version 0.6. It also has a generator of its own.
-    rules: calm 1, drawn 0;
     /// Probability that a fetch finds its checkpoint damaged.
     bad_rows: calm 0, drawn 2_000, class "bit-flips";
 }
@@ -301,7 +299,6 @@ impl Options {
         options.paging = u64::from(!SplitMix::new(mix_all(&[seed, 6])).one_in(8));
         options.threads = 1 + SplitMix::new(mix_all(&[seed, 20])).below(4);
         options.spread = u64::from(!SplitMix::new(mix_all(&[seed, 19])).one_in(4));
-        options.rules = u64::from(!SplitMix::new(mix_all(&[seed, 80])).one_in(4));
         // Lower seeds keep their runs, because CI and the recorded seeds rely on what they reach.
         options.values = u64::from(seed >= VALUES_SEED_MIN && SplitMix::new(mix_all(&[seed, 70])).one_in(2));
         options.floods = u64::from(seed >= FLOODS_SEED_MIN && SplitMix::new(mix_all(&[seed, 90])).one_in(2));
@@ -312,14 +309,14 @@ impl Options {
         ShardThreads::new(self.threads as usize, self.shards as u16)
     }
 
-    /// Whether the run has paging, which needs the upgrade.
+    /// Whether the run has paging.
     pub(crate) fn has_paging(&self) -> bool {
-        self.paging > 0 && self.upgrade_ms > 0
+        self.paging > 0
     }
 
-    /// Whether the run spreads queues, which needs the upgrade and several shards.
+    /// Whether the run spreads queues, which needs several shards.
     pub(crate) fn has_spread(&self) -> bool {
-        self.spread > 0 && self.upgrade_ms > 0 && self.shards > 1
+        self.spread > 0 && self.shards > 1
     }
 
     /// Disables a class of faults.

@@ -33,7 +33,7 @@ impl World {
     /// Allows paging if any node wants it. Nodes that lag make the leader repeat the operation.
     pub(crate) fn run_paging(&mut self, n: usize, shard: ShardId) {
         let machines = self.nodes.iter().filter_map(|node| node.process()?.machine(shard));
-        if self.is_upgraded() && self.healed.is_none() && machines.map(usage).any(|usage| usage.wants_paging) {
+        if self.healed.is_none() && machines.map(usage).any(|usage| usage.wants_paging) {
             self.propose_op(n, shard, &Op::AllowPaging { head: HEAD });
         }
     }

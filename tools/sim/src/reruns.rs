@@ -1,4 +1,4 @@
-//! Builds the requests for batches that version 0.5 has added, for the simulator and for the test of the model.
+//! Builds the requests for children, reruns and skips, for the simulator and for the test of the model.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,4 @@
-//! When a cluster proposes what version 0.5 does, and the operations of that version that need no client.
-//!
-//! A run without an upgrade draws no random number for any of this, so its seed keeps its meaning.
+//! The adoption of the newest edition, and the operations that need no client.
 
 use base::machine::StateMachine;
 use base::rng::mix_all;
@@ -9,29 +7,25 @@ use queue::account::Kind;
 use queue::admission::ShardUsage;
 use queue::channels::MessagesOf;
 use queue::schedules::Declare;
-use queue::{Answer, Op, Query, QueueMachine, codec};
+use queue::{Answer, Edition, Op, Query, QueueMachine, codec};
 
-use crate::process::usage;
 use crate::world::World;
 
 /// Number of lists of schedules that an owner declares.
 const LISTS: u8 = 3;
 
 impl World {
-    pub(crate) fn is_upgraded(&self) -> bool {
-        (1..=self.time / 1_000).contains(&self.options.upgrade_ms)
-    }
-
-    /// Gives a shard the rules of version 0.6.
-    pub(crate) fn adopt_rules(&mut self, n: usize, shard: ShardId) {
-        if self.is_upgraded() && self.process(n).machine(shard).is_some_and(|machine| usage(machine).has_old_rules) {
-            self.propose_op(n, shard, &Op::AdoptRules { is_from_0_4: false });
+    /// Gives a shard the newest edition, once all members would have reported its release.
+    pub(crate) fn adopt(&mut self, n: usize, shard: ShardId) {
+        let is_upgraded = self.time / 1_000 >= self.options.upgrade_ms;
+        if is_upgraded && self.process(n).machine(shard).is_some_and(|machine| machine.edition() < Edition::NEWEST) {
+            self.propose_op(n, shard, &Op::Adopt(Edition::NEWEST));
         }
     }
 
     /// Declares a list of schedules, or forgets producer sessions.
-    pub(crate) fn run_upgraded(&mut self, n: usize, shard: ShardId) {
-        if !self.is_upgraded() || self.healed.is_some() {
+    pub(crate) fn run_upkeep(&mut self, n: usize, shard: ShardId) {
+        if self.healed.is_some() {
             return;
         }
         let op = if self.rng.one_in(2) {
@@ -62,7 +56,7 @@ pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
         parts.push(page.items.iter().filter(|item| item.kind == Kind::Values).map(|item| item.footprint.disk).sum());
     }
     if let (Answer::BatchDuties(duties), _) = machine.query(&Query::BatchDuties) {
-        parts.extend([u64::from(duties.is_current), duties.resident as u64, duties.not_ended as u64]);
+        parts.extend([machine.edition() as u64, duties.resident as u64, duties.not_ended as u64]);
     }
     let last_message = Query::Messages(MessagesOf { tenant: "".into(), channel: "".into(), after: None });
     if let (Answer::Messages(page), _) = machine.query(&last_message) {

@@ -8,7 +8,7 @@ use crate::world::World;
 
 impl World {
     pub(crate) fn run_values(&mut self, n: usize, shard: ShardId) {
-        if !self.is_upgraded() || self.healed.is_some() {
+        if self.healed.is_some() {
             return;
         }
         let [key, member] = [10, 4].map(|count| self.rng.below(count).to_string());

@@ -50,7 +50,7 @@ json_object! {
         /// No run is earlier. The interval of a new schedule counts from this time.
         #[schemars(with = "Option<Time>")]
         start_at: Text<'a> = "startAt",
-        /// `false` lets the interval count from the Unix epoch despite `startAt`.
+        /// An interval always counts from `startAt`, so `false` is refused.
         counts_from_start: bool = "countsFromStart",
         /// No run is later.
         #[schemars(with = "Option<Time>")]

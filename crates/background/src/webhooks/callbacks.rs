@@ -245,7 +245,7 @@ async fn propose(shards: &Shards, shard: ShardId, op: CallbackOp<'_>) -> Option<
     for _ in 0..REPEATS_MAX {
         match shards.submit(shard, &operations::callback(op)).await {
             Ok((_, outcome)) => return Some(outcome),
-            Err(problem) if matches!(problem.code, Code::UpgradeInProgress | Code::Draining) => return None,
+            Err(problem) if matches!(problem.code, Code::Draining) => return None,
             Err(_) => tokio::time::sleep(AGAIN).await,
         }
     }

@@ -146,11 +146,6 @@ impl Dispatcher {
         loop {
             let question = queries::callbacks(of.clone());
             let (_, page) = self.courier.shards.read(shard, question, Freshness::STALE).await.ok()?;
-            // The first creation with a webhook begins it.
-            if !page.has_begun {
-                break;
-            }
-            self.courier.webhooks.begun(shard);
             for callback in page.found {
                 let wait = Millis(callback.due.0.saturating_sub(page.now.0));
                 self.add(&callback, self.courier.shards.monotonic() + wait);

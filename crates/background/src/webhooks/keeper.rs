@@ -17,7 +17,7 @@ use crate::webhooks::courier::Courier;
 /// Number of results that are copied at once.
 const PAGE: usize = 64;
 
-/// The duty. It also lets shards of version 0.3 keep their callbacks, once all members can.
+/// The duty.
 pub(crate) struct Keeper(pub(crate) Arc<Courier>);
 
 impl Duty for Keeper {
@@ -40,11 +40,6 @@ impl Keeper {
         let shards = &self.0.shards;
         let question = queries::callbacks(CallbacksOf { is_overdue: true, limit: PAGE, ..CallbacksOf::default() });
         let Ok((_, page)) = shards.read(shard, question, Freshness::STALE).await else { return false };
-        // The node refuses this while a member is older.
-        let adopt = operations::callback(CallbackOp::Adopt);
-        if page.has_begun && !page.has_adopted && shards.submit(shard, &adopt).await.is_ok() {
-            return true;
-        }
         if page.kept_bytes >= KEPT_BYTES_MAX {
             return false;
         }

@@ -133,6 +133,21 @@ pub(crate) fn keep_released(found: &mut Value, expected: &Value) {
     }
 }
 
+/// Gives each schedule whose interval counts from 1970 its first run as its start, as the server does.
+fn with_moved_starts(value: &mut Value) {
+    if let (Some(seconds), Some(start)) = (value["intervalSeconds"].as_u64(), value["startAt"].as_str())
+        && value["countsFromStart"] != true
+    {
+        let first = api::time::parse(start).expect("it is a time").next_multiple_of(seconds * 1_000);
+        value["startAt"] = json!(api::time::Time(first));
+    }
+    match value {
+        Value::Object(members) => members.values_mut().for_each(with_moved_starts),
+        Value::Array(items) => items.iter_mut().for_each(with_moved_starts),
+        _ => {}
+    }
+}
+
 /// Checks that a server gives the answers of the released program. `subject` names the server in a failure.
 pub(crate) fn check_answers(addr: &str, expected: &Value, subject: &str) {
     let (mut found, mut expected) = (read(addr), expected.clone());
@@ -144,6 +159,9 @@ pub(crate) fn check_answers(addr: &str, expected: &Value, subject: &str) {
     keep_released(&mut found, &expected);
     for (part, found) in found.as_object().expect("an object") {
         assert_eq!(found, &expected[part], "{subject}: {part}");
+    }
+    if let Some(answers) = expected.get_mut("answers") {
+        with_moved_starts(answers);
     }
     let answers = expected["answers"].as_object().into_iter().flatten().map(|(path, to)| (&**path, None, to));
     let reads = expected["reads"].as_array().into_iter().flatten();
@@ -226,29 +244,18 @@ fn the_stopped_purges_of_0_6_0_continue() {
     stop(server);
 }
 
-/// Goal: data and backups that come directly from 0.4.0 or earlier keep the defaults of that version, also after the
-/// conversion and in a backup of this version.
+/// Goal: a node whose data had the defaults of 0.4.0 logs once that they are gone, also after a restore.
 #[test]
-fn the_origin_of_the_data_chooses_the_defaults() {
-    for format in FORMATS {
+fn the_end_of_the_old_defaults_is_logged_once() {
+    for (format, had_defaults) in [("3", true), ("4", false), ("5", false)] {
         let (folder, _) = unpack(format);
         let path = |name: &str| folder.path().join(name).display().to_string();
-        let restore = |backup: &str, to: &str| {
-            succeed(&["snapshot", "restore", &path(backup), "--data-dir", &path(to), "--node-id", "node-a"]);
-        };
-        restore("backup.tar", "restored");
-        for (round, data) in ["restored", "data", "data", "again"].into_iter().enumerate() {
-            let (server, addr) = start(&folder.path().join(data));
-            let (queue, name) = ("origin", &format!("round-{round}"));
-            let start = ["--every", "1d", "--start-at", "2100-01-01T14:00:00Z", "--endpoints", &addr];
-            succeed(&[&["schedule", "set", queue, name][..], &start].concat());
-            let schedule = ask(&addr, &format!("/v1/codeq/schedules/{queue}/{name}"), None).json();
-            assert_eq!(schedule["countsFromStart"] == true, format >= "4", "format {format}, round {round}");
-            if round == 2 {
-                succeed(&["snapshot", "save", &path("new.tar"), "--endpoints", &addr]);
-                restore("new.tar", "again");
-            }
-            stop(server);
+        let restored = ["--data-dir", &path("restored"), "--node-id", "node-a"];
+        succeed(&[&["snapshot", "restore", &path("backup.tar")][..], &restored].concat());
+        for (data, is_first) in [("restored", true), ("restored", false), ("data", true), ("data", false)] {
+            let output = start(&folder.path().join(data)).0.stop(Signal::SIGTERM).output;
+            let is_logged = output.contains("queue.defaults.changed");
+            assert_eq!(is_logged, had_defaults && is_first, "format {format}, {data}: {output}");
         }
     }
 }

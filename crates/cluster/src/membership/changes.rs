@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use base::machine::StateMachine;
-use replica::{Member, Members, NodeControl};
+use replica::{Member, Members, NodeControl, Operations, Unavailable};
 use storage::identity::Identity;
 
 use crate::events::{Draft, Level};
 use crate::membership::state::cluster_of;
+use crate::membership::versions::{OLDEST_SUPPORTED, Version};
 use crate::peer::handshake::Refusal;
 use crate::peer::links::Link;
 use crate::state::State;
@@ -67,15 +68,21 @@ impl<S: StateMachine> State<S> {
         }
         let reports = self.health.reports.lock();
         let others = members.iter().filter(|member| member.id != self.me);
-        let version = |member: &Member| match reports.get(&member.id) {
-            Some((_, report, _)) => Some((member.name.clone(), Some(report.build.clone()))),
-            None => {
-                let link = self.peers.links.get(member.id)?;
-                let unsupported = link.unsupported.borrow().clone();
-                (unsupported.is_some() || !link.is_down()).then(|| (member.name.clone(), unsupported))
-            }
-        };
-        self.membership.versions.set(others.filter_map(version).collect());
+        self.membership.versions.set(others.map(|member| reports.get(&member.id).map(|(_, report, _)| &*report.build)));
+    }
+
+    /// Returns the version that every member must have: the oldest supported one, or the one that a shard requires.
+    pub(crate) fn required_version(&self) -> Version {
+        let status = self.published.status.borrow();
+        status.shards.iter().map(|shard| shard.members_since).fold(OLDEST_SUPPORTED, Version::max)
+    }
+
+    /// Refuses operations that some member may be unable to apply, even if that member is down.
+    pub(crate) fn check_versions(&self, operations: &Operations) -> Result<(), Unavailable> {
+        let oldest = self.membership.versions.oldest().max(OLDEST_SUPPORTED);
+        let is_known = |since: Version| since <= oldest || since <= self.required_version();
+        let are_known = oldest >= S::newest() || operations.iter().map(S::since).all(is_known);
+        if are_known { Ok(()) } else { Err(Unavailable::Upgrading) }
     }
 
     /// Logs why this node is not admitted, once per reason.

@@ -93,7 +93,6 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
                 link.connected(met.writer);
                 on_reached(&state, &link, &address, &stated);
                 report_to(&state, &link);
-                state.update_versions();
                 state.requests.routes.bump();
                 let has_answered = AtomicBool::new(false);
                 let ended = tokio::select! {
@@ -171,9 +170,7 @@ async fn reach<S: StateMachine>(state: &State<S>, link: &Link<S>, address: &str)
 
 /// Notes and logs that a member does not answer at an address.
 fn fail<S: StateMachine>(state: &State<S>, link: &Link<S>, member: &Member, address: &str, failure: &Failure) {
-    if link.on_failed() {
-        state.update_versions();
-    }
+    link.on_failed();
     let is_news = link.whereabouts().on_failed(&member.peer, address, failure.to_string());
     // The end of the connection was logged at a higher level.
     failure.report(&state.events, &format!("{} at {address}", member.name), Level::Debug, is_news);

@@ -65,8 +65,6 @@ pub(crate) struct Link<S: StateMachine> {
     /// Notified when the member connects to this node or another address of it becomes known: it is dialled at once.
     pub(crate) called: Notify,
     up: AtomicBool,
-    /// Whether an attempt to connect has failed since this node started.
-    has_failed: AtomicBool,
     /// Whether the last attempt to connect has failed.
     is_unreached: AtomicBool,
     /// The version in the member's last health report. `None`: it has sent none on its current connection.
@@ -103,7 +101,6 @@ impl<S: StateMachine> Link<S> {
             wake: Notify::new(),
             called: Notify::new(),
             up: AtomicBool::new(false),
-            has_failed: AtomicBool::new(false),
             is_unreached: AtomicBool::new(false),
             version: Mutex::default(),
             unsupported: watch::Sender::new(None),
@@ -145,15 +142,9 @@ impl<S: StateMachine> Link<S> {
         self.up.load(Ordering::Acquire)
     }
 
-    /// Notes a failed attempt to connect. Returns whether it is the first one.
-    pub(crate) fn on_failed(&self) -> bool {
+    /// Notes a failed attempt to connect.
+    pub(crate) fn on_failed(&self) {
         self.is_unreached.store(!self.is_up(), Ordering::Relaxed);
-        !self.has_failed.swap(true, Ordering::Relaxed)
-    }
-
-    /// Whether the member is known to be down: this node has failed to reach it, and neither is connected to the other.
-    pub(crate) fn is_down(&self) -> bool {
-        self.has_failed.load(Ordering::Relaxed) && !self.is_up() && !self.is_calling()
     }
 
     /// Whether all connections with the member have ended, and a new one could not be made.

@@ -337,7 +337,7 @@ fn take_forwards<S: StateMachine>(state: &State<S>, answers: &Arc<Answers<S>>, b
         let wait = Some(reader.varint()?).filter(|wait| *wait > 0);
         let operations = Operations::decode(&mut reader)?;
         // The sender may be out of contact with an older member that this node knows.
-        if let Err(why) = state.membership.versions.check::<S>(&operations) {
+        if let Err(why) = state.check_versions(&operations) {
             // The connection is open: this task has just read from it.
             let _ = answers.put(request, Reply::Unavailable(why));
             continue;

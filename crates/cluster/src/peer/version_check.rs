@@ -1,4 +1,4 @@
-//! Refuses members that are older than [`OLDEST_SUPPORTED`].
+//! Refuses members that are older than [`OLDEST_SUPPORTED`], or than the state of a shard requires.
 //!
 //! A hello has no program version, but every release sends a health report as soon as it has connected. A node acts on
 //! no frame of a connection before that report. It therefore takes no vote, entry or acknowledgement from an
@@ -48,11 +48,10 @@ pub(super) async fn read_until_report<S: StateMachine>(
         }
     };
     let (Report { build, .. }, _) = Report::decode(&report)?;
-    if parse(&build) < OLDEST_SUPPORTED {
+    if parse(&build) < state.required_version() {
         if let Some(link) = state.peers.links.get(member.id) {
             link.unsupported.send_replace(Some(build.clone()));
         }
-        state.update_versions();
         return Err(refusal(&member.name, &build));
     }
     frames.insert(0, (Kind::Report, report));
@@ -75,10 +74,15 @@ pub(super) async fn until_unsupported<S: StateMachine>(link: &Link<S>, name: &st
 }
 
 fn refusal(name: &str, build: &str) -> Failure {
-    let text = format!(
-        "{name} runs version {build}, which cannot share a cluster with version {BUILD}; upgrade all nodes to 0.4.0 \
-         first, or stop all nodes and start them all with {BUILD}"
-    );
+    let text = if parse(build) < OLDEST_SUPPORTED {
+        let (major, minor) = OLDEST_SUPPORTED;
+        format!(
+            "{name} runs version {build}, which cannot share a cluster with version {BUILD}; upgrade all nodes to \
+             {major}.{minor} first, or stop all nodes and start them all with {BUILD}"
+        )
+    } else {
+        format!("{name} runs version {build}, but the cluster has adopted later rules; upgrade {name} to {BUILD}")
+    };
     Failure::Refused(Refusal { code: VERSION, text })
 }
 

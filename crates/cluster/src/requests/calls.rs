@@ -103,8 +103,7 @@ impl<S: StateMachine> Handle<S> {
         let (sender, reply) = oneshot::channel();
         let client = ReplyTo::Local { sender, lane };
         let longest = (self.propose_timeout + wait.unwrap_or_default()).to_std();
-        let leader =
-            self.state.membership.versions.check::<S>(&operations).and_then(|()| self.state.link_to_leader(shard));
+        let leader = self.state.check_versions(&operations).and_then(|()| self.state.link_to_leader(shard));
         let sent = match leader {
             Ok(None) => {
                 let wait = wait.map(|up_to| self.state.requests.new_wait(up_to));

@@ -40,8 +40,6 @@ pub struct Settings {
     pub policy: Policy,
     /// Whether this node spreads a queue over all shards when it receives its first task.
     pub spreads_queues: bool,
-    /// Whether requests have the defaults of version 0.4. `None`: the origin of the data decides.
-    pub has_defaults_of_0_4: Option<bool>,
     /// HTTP listener.
     pub http: HttpSettings,
     /// Time after which a node that has not joined a cluster exits.

@@ -98,18 +98,18 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 async fn start(ctx: &Context, call: &Call, kind: BulkKind, command: Option<&str>) -> ApiResult<Reply> {
-    run(ctx, call, ctx.service.bulk.check_start(call.caller(), kind, command, &call.body).await?).await
+    run(ctx, call, ctx.service.bulk.check_start(call.caller(), kind, command, &call.body)?).await
 }
 
 async fn retry(ctx: &Context, call: &Call) -> ApiResult<Reply> {
     let request = redrive_of_tasks(&call.body)?;
-    run(ctx, call, ctx.service.bulk.check_start(call.caller(), BulkKind::DeadRedrive, None, &request).await?).await
+    run(ctx, call, ctx.service.bulk.check_start(call.caller(), BulkKind::DeadRedrive, None, &request)?).await
 }
 
 async fn redrive_batch(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply> {
     ctx.service.batches.check_redrive(call.caller(), id).await?;
     let request = redrive_of_batch(id, &call.body)?;
-    run(ctx, call, ctx.service.bulk.check_start(call.caller(), BulkKind::DeadRedrive, None, &request).await?).await
+    run(ctx, call, ctx.service.bulk.check_start(call.caller(), BulkKind::DeadRedrive, None, &request)?).await
 }
 
 async fn run(ctx: &Context, call: &Call, new: NewOperation<'_>) -> ApiResult<Reply> {

@@ -119,7 +119,7 @@ async fn put(schedules: &Schedules, redirects: &Redirects, call: &Call, path: &s
     let of = named(schedules, call, path)?;
     let body: ScheduleBody<'_> = call.required_json()?;
     no_unknown_field(body.unknown.as_deref())?;
-    let fields = schedules.fields(call.caller(), of, &body).await?;
+    let fields = schedules.fields(call.caller(), of, &body)?;
     let new = schedules.check(call.caller(), of, &fields)?;
     redirects.check(call, [of.shard])?;
     let (position, StoredSchedule { schedule, is_new }) = schedules.set(call.caller(), of, new).await?;

@@ -5,10 +5,10 @@
 //! leaves the state when it was delivered, when a client deletes its task, or when further callbacks have failed since.
 //!
 //! A callback that waits outlives the retention time of its task: it holds the task's slice until the leader has copied
-//! the result into it ([`CallbackOp::Keep`]). Before [`CallbackOp::Adopt`], it is deleted with the slice, as in 0.3.
+//! the result into it ([`CallbackOp::Keep`]).
 //!
-//! A shard records callbacks only after [`CallbackOp::Begin`], because members of an older version would end the same
-//! tasks without them.
+//! In old logs, a shard records no callbacks before [`CallbackOp::Begin`], and deletes them with their slices before
+//! [`CallbackOp::Adopt`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,6 +72,16 @@ pub(crate) struct Callbacks {
 impl Callbacks {
     pub(crate) fn count(&self) -> usize {
         self.all.len()
+    }
+
+    /// See [`CallbackOp::Adopt`].
+    pub(crate) fn adopt(&mut self) {
+        self.next_row.get_or_insert(1);
+        self.has_adopted = true;
+    }
+
+    pub(crate) fn has_adopted(&self) -> bool {
+        self.has_adopted
     }
 
     /// Returns the tenant of each callback, and the size of its texts and its record.
@@ -233,10 +243,7 @@ impl Callbacks {
             CallbackOp::Begin => {
                 self.next_row.get_or_insert(1);
             }
-            CallbackOp::Adopt => {
-                self.next_row.get_or_insert(1);
-                self.has_adopted = true;
-            }
+            CallbackOp::Adopt => self.adopt(),
             CallbackOp::Retry { id, tries, delay, error } => {
                 if self.find_waiting(*id)?.tries != *tries {
                     return Err(Rejection::RecordChanged);
@@ -326,8 +333,7 @@ impl Callbacks {
         } else {
             self.search(of)
         };
-        let Callbacks { has_adopted, kept_bytes, .. } = *self;
-        CallbackPage { found, next, now, has_begun: self.next_row.is_some(), has_adopted, kept_bytes }
+        CallbackPage { found, next, now, kept_bytes: self.kept_bytes }
     }
 
     /// Returns the callbacks that meet the conditions, and where the search continues.

@@ -14,6 +14,7 @@ use crate::format::policy::{put_queue_policy, queue_policy};
 use crate::types::batches::BatchOp;
 use crate::types::bulk::{BulkStart, BulkState, BulkStep};
 use crate::types::callbacks::CallbackOp;
+use crate::types::edition::Edition;
 use crate::types::id::TaskKey;
 use crate::types::op::{Amend, Claim, Delete, Discard, Edit, Op, Redrive, SetPolicy};
 use crate::types::outbox::OutboxOp;
@@ -75,6 +76,7 @@ const COUNT_OUTAGE: u8 = 81;
 const DOUBT_TIME: u8 = 82;
 const START: u8 = 85;
 const DEFER: u8 = 86;
+const ADOPT: u8 = 90;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -237,6 +239,10 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
         Op::Configure(policy) => {
             bytes.put_u8(CONFIGURE);
             policy.encode(bytes);
+        }
+        Op::Adopt(edition) => {
+            bytes.put_u8(ADOPT);
+            bytes.put_varint(*edition as u64);
         }
         Op::AdoptRules { is_from_0_4 } => {
             bytes.put_u8(ADOPT_RULES);
@@ -403,6 +409,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         BATCH => Op::Batch(BatchOp::decode(r)?),
         OUTBOX => Op::Outbox(OutboxOp::decode(r)?),
         CONFIGURE => Op::Configure(Policy::decode(r)?),
+        ADOPT => Op::Adopt(Edition::adopted(r.varint()?).ok_or(Malformed)?),
         ADOPT_RULES => Op::AdoptRules { is_from_0_4: has_marker(1, r) },
         COUNT_OUTAGE => Op::CountOutage(Millis(r.varint()?)),
         DOUBT_TIME => Op::DoubtTime(Millis(r.varint()?)),

@@ -1,8 +1,7 @@
 //! The bytes of operations, outcomes, events and checkpoint rows.
 //!
 //! Logs, checkpoints and members of older versions depend on them, so a released format never changes.
-//! `testdata/golden/` has an example of each. `version` names the release that introduced each operation and option,
-//! and `fit` has their older forms.
+//! `testdata/golden/` has an example of each.
 //!
 //! A row that mirrors private state is encoded beside that state, in `state`, `task` or `features`. `tables` lists the
 //! columns of all rows.
@@ -18,7 +17,6 @@ pub mod codec;
 pub(crate) mod create;
 pub(crate) mod events;
 pub(crate) mod fields;
-pub mod fit;
 pub(crate) mod history;
 pub(crate) mod outbox;
 pub(crate) mod outcome_codec;
@@ -31,4 +29,3 @@ pub(crate) mod spread;
 pub(crate) mod subscriptions;
 pub(crate) mod tables;
 pub(crate) mod values;
-pub mod version;

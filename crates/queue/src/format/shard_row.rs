@@ -5,6 +5,7 @@ use base::rows::{Changes, Row, RowSource, Unreadable, Value};
 use base::{Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps};
 
 use crate::format::tables::SHARD;
+use crate::types::edition::Edition;
 use crate::types::history::Terms;
 use crate::types::policy::Policy;
 
@@ -50,6 +51,8 @@ pub(crate) struct ShardRow {
     pub(crate) from_0_4_before: Option<Index>,
     /// That entry in any case.
     pub(crate) adopted_in: Option<Index>,
+    /// Stored from [`Edition::V7`] on. Before it, the digest shows the edition.
+    pub(crate) edition: Edition,
 }
 
 impl ShardRow {
@@ -81,6 +84,7 @@ impl ShardRow {
             row.added_number(Some(self.time_doubt.0).filter(|doubt| *doubt > 0));
             row.added_number(self.from_0_4_before.map(|index| index.0));
             row.added_number(self.adopted_in.map(|index| index.0));
+            row.added_number((self.edition > Edition::V6).then_some(self.edition as u64));
         });
     }
 
@@ -94,7 +98,7 @@ impl ShardRow {
 
     pub(crate) fn decode(row: Row<'_>) -> Result<ShardRow, Malformed> {
         let mut r = row.reader();
-        Ok(ShardRow {
+        let row = ShardRow {
             shard: ShardId(r.narrow()?),
             clocks: Stamps { lease: LeaseTime(r.number()?), schedule: ScheduleTime(r.number()?) },
             next_place: r.number()?,
@@ -118,6 +122,13 @@ impl ShardRow {
             time_doubt: Millis(r.added_number()?.unwrap_or(0)),
             from_0_4_before: r.added_number()?.map(Index),
             adopted_in: r.added_number()?.map(Index),
-        })
+            edition: Edition::V5,
+        };
+        let edition = match r.added_number()? {
+            Some(number) => Edition::adopted(number).ok_or(Malformed)?,
+            None if row.digest.is_some() => Edition::V6,
+            None => Edition::V5,
+        };
+        Ok(ShardRow { edition, ..row })
     }
 }

@@ -145,8 +145,6 @@ impl Capacity<'_> {
             due_bytes: self.store.memory_of_due_keys(),
             staying_tasks: self.store.staying_tasks(),
             wants_paging: self.store.wants_paging(),
-            has_old_rules: !self.store.has_adopted(),
-            is_from_0_4: self.store.is_from_0_4(),
             slices: self.store.ended().slices.len(),
             retried_tasks: in_memory.errors,
             waiting_tasks: batches.waiting as u64 + held.tasks,

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use base::colour::plain;
 
 use crate::format::tables::{LIVE, table_of};
-use crate::format::version::{ALWAYS, Version};
 use crate::read::fingerprint;
 use crate::read::payload_filter::PayloadFilter;
 use crate::read::row::ScannedTask;
@@ -121,11 +120,6 @@ impl Filter {
         if self.finished.is_some() {
             self.states.retain(|state| table_of(*state) != LIVE);
         }
-    }
-
-    /// Returns the first version that knows the filter's fingerprint. An older one would find no task.
-    pub fn fingerprint_since(&self) -> Version {
-        self.fingerprint.map_or(ALWAYS, fingerprint::since)
     }
 
     /// Returns true if the filter selects tasks of all tenants.

@@ -4,9 +4,6 @@
 //! Errors of a queue are in one *group* if they have the same type, the same innermost frames, and messages that differ
 //! only in values. The message counts also if there is a frame, so that one title describes every task that a purge of
 //! the group deletes. Each message of a group is a *variant*.
-//!
-//! A released fingerprint always selects the same errors. An error with colour codes therefore has two pairs: that of
-//! version 0.5, which reads the codes as text, and that of its plain text, which has a mark of its own.
 
 use std::borrow::Cow;
 use std::hash::Hasher;
@@ -14,14 +11,12 @@ use std::hash::Hasher;
 use base::colour::plain;
 use siphasher::sip::SipHasher24;
 
-use crate::format::version::{ALWAYS, V0_5, V0_6, Version};
-use crate::read::coarse_fingerprint;
 use crate::read::frames::{Frame, innermost};
 use crate::read::message::pieces;
 use crate::read::summary::headline;
 use crate::types::failure::ErrorDetails;
 
-/// The last 16 bits of each fingerprint that version 0.4 does not know. The API allows no longer fingerprints.
+/// The last 16 bits of each fingerprint.
 const MARK: u16 = 0x0005;
 
 /// Replaces [`MARK`] for the plain text of an error with colour codes.
@@ -30,25 +25,23 @@ const COLOURED_MARK: u16 = 0x0006;
 /// Number of lines at the end of a program's output that count as its message.
 const OUTPUT_LINES: usize = 3;
 
-/// Returns the first version that can select tasks by `fingerprint`.
-pub(super) fn since(fingerprint: u64) -> Version {
-    match fingerprint as u16 {
-        MARK => V0_5,
-        COLOURED_MARK => V0_6,
-        _ => ALWAYS,
-    }
+/// Returns the fingerprint of the group of an error without a stack and without colour codes.
+pub fn fingerprint(command: &str, kind: &str, message: &str) -> u64 {
+    Classified::new(command, message, ErrorDetails { kind, stack: "" }).group
 }
 
-/// Returns whether `fingerprint` is that of the error's group, of its variant, or of its group in version 0.4.
+/// Returns whether some error can have this fingerprint.
+pub fn is_fingerprint(number: u64) -> bool {
+    matches!(number as u16, MARK | COLOURED_MARK)
+}
+
+/// Returns whether `fingerprint` is that of the error's group or of its variant. Its mark says how to read the error.
 pub(super) fn selects(fingerprint: u64, command: &str, message: &str, details: ErrorDetails<'_>) -> bool {
     let is_of = |error: Classified<'_>| fingerprint == error.group || fingerprint == error.variant;
-    let is_selected = match fingerprint as u16 {
-        MARK => is_of(Classified::new(command, message, details)),
+    match fingerprint as u16 {
         COLOURED_MARK => Coloured::new(message, details).is_some_and(|error| is_of(error.classified(command))),
-        _ => false,
-    };
-    // This one can have a mark by chance.
-    is_selected || fingerprint == coarse_fingerprint::fingerprint(command, details.kind, message)
+        _ => is_of(Classified::new(command, message, details)),
+    }
 }
 
 /// The plain text of an error that has colour codes.
@@ -168,16 +161,15 @@ mod tests {
         }
     }
 
-    /// Goal: colour codes neither join nor split groups, and the fingerprints of version 0.5 select what they did.
+    /// Goal: colour codes neither join nor split groups.
     #[test]
     fn coloured_errors_are_grouped_by_their_plain_text() {
         let details = ErrorDetails::default();
         let messages = ["\x1b[31mTimeout\x1b[0m", "\x1b[1;33mTimeout\x1b[m", "\x1b[31mRefused\x1b[0m", "Timeout"];
         let selected = |fingerprint: u64| messages.map(|message| selects(fingerprint, "pay", message, details));
         let group = Coloured::new(messages[0], details).unwrap().classified("pay").group;
-        assert_eq!((selected(group), since(group)), ([true, true, false, false], V0_6));
-        let released = |index: usize| selected(Classified::new("pay", messages[index], details).group);
-        assert_eq!([0, 3].map(released), [[true, false, true, false], [false, false, false, true]]);
+        assert_eq!(selected(group), [true, true, false, false]);
+        assert_eq!(selected(Classified::new("pay", messages[3], details).group), [false, false, false, true]);
     }
 
     #[test]
@@ -186,11 +178,9 @@ mod tests {
         let messages = ["HTTP 402 for 1", "HTTP 402 for 2", "HTTP 503 for 1", "timeout"];
         let selected = |fingerprint: u64| messages.map(|message| selects(fingerprint, "pay", message, details));
         let first = Classified::new("pay", messages[0], details);
-        assert_eq!((selected(first.variant), since(first.variant)), ([true, false, false, false], V0_5));
-        assert_eq!((selected(first.group), since(first.group)), ([true, true, false, false], V0_5));
+        assert_eq!(selected(first.variant), [true, false, false, false]);
+        assert_eq!(selected(first.group), [true, true, false, false]);
         assert!(!selects(first.group, "mail", messages[0], details));
-        // The fingerprint of the first message in version 0.4.0.
-        let released = 0x5958_6edd_a280_97b2;
-        assert_eq!((selected(released), since(released)), ([true, true, true, false], ALWAYS));
+        assert!(is_fingerprint(first.group) && is_fingerprint(first.variant) && !is_fingerprint(0x5958_6edd_a280_97b2));
     }
 }

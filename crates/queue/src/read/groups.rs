@@ -6,9 +6,7 @@ use std::sync::Arc;
 use base::rows::RowView;
 use base::{ScheduleTime, ShardId};
 
-use crate::format::version::{NEWEST, V0_5, V0_6, Version};
 use crate::read::checkpoint::Unlisted;
-use crate::read::coarse_fingerprint;
 use crate::read::filter::Filter;
 use crate::read::fingerprint::{Classified, Coloured};
 use crate::read::listing::{Listing, Reached};
@@ -46,8 +44,8 @@ pub struct Group {
     pub last_at: ScheduleTime,
     /// Examples: the tasks that died last.
     pub samples: Vec<TaskId>,
-    /// The messages. A coarse grouping has none.
-    pub variants: Option<Variants>,
+    /// The messages.
+    pub variants: Variants,
 }
 
 /// A grouping in progress.
@@ -56,7 +54,6 @@ pub struct Grouping {
     listing: Listing,
     groups: BTreeMap<(u64, Arc<str>), Group>,
     is_partial: bool,
-    version: Version,
 }
 
 impl Grouping {
@@ -65,12 +62,7 @@ impl Grouping {
         let order = Order::Finished { descending: true };
         let search = Search { filter, order, limit: PAGE, with_payload: false, with_result: false };
         let listing = Listing::new(search, BTreeMap::new());
-        Grouping { listing, groups: BTreeMap::new(), is_partial: false, version: NEWEST }
-    }
-
-    /// Groups the tasks by the fingerprints that `version` knows.
-    pub fn for_version(filter: Filter, version: Version) -> Grouping {
-        Grouping { version, ..Grouping::new(filter) }
+        Grouping { listing, groups: BTreeMap::new(), is_partial: false }
     }
 
     /// Reads tasks until all are read or `has_time` returns false.
@@ -100,16 +92,12 @@ impl Grouping {
     fn add(&mut self, task: &TaskView) {
         let at = task.finished_at.unwrap_or_default();
         let details = task.error_details();
-        let coloured = Coloured::new(&task.error, details).filter(|_| self.version >= V0_6);
+        let coloured = Coloured::new(&task.error, details);
         let error = match &coloured {
-            Some(error) => Some(error.classified(&task.command)),
-            None => (self.version >= V0_5).then(|| Classified::new(&task.command, &task.error, details)),
+            Some(error) => error.classified(&task.command),
+            None => Classified::new(&task.command, &task.error, details),
         };
-        let fingerprint = match &error {
-            Some(error) => error.group,
-            None => coarse_fingerprint::fingerprint(&task.command, details.kind, &task.error),
-        };
-        let key = (fingerprint, task.tenant.clone());
+        let key = (error.group, task.tenant.clone());
         if self.groups.len() == GROUPS_MAX && !self.groups.contains_key(&key) {
             self.is_partial = true;
             return;
@@ -123,11 +111,9 @@ impl Grouping {
             first_at: at,
             last_at: at,
             samples: Vec::new(),
-            variants: error.as_ref().map(Variants::new),
+            variants: Variants::new(&error),
         });
-        if let (Some(variants), Some(error)) = (&mut group.variants, &error) {
-            variants.add(error);
-        }
+        group.variants.add(&error);
         group.count += 1;
         group.first_at = group.first_at.min(at);
         if group.samples.len() < SAMPLES {

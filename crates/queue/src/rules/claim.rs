@@ -12,6 +12,7 @@ use crate::task::events::HistoryNote;
 use crate::task::lifecycle::LEASE_EXPIRED;
 use crate::task::selection::Selection;
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::history::HistoryKind;
 use crate::types::id::LeaseToken;
 use crate::types::op::Claim;
@@ -65,7 +66,9 @@ pub(crate) fn claim(
         if store.selected(&selection).has_expired(store.clocks().schedule) {
             // The due phase has reached its limit before this task. The end of one with any key can need rows on disk.
             let task = store.selected(&selection);
-            if (store.has_adopted() && (task.has_keys() || task.has(Field::IdempotencyKey))) || !store.count_expiry() {
+            if (store.edition() >= Edition::V6 && (task.has_keys() || task.has(Field::IdempotencyKey)))
+                || !store.count_expiry()
+            {
                 store.wake_claims(selection.queue);
                 break;
             }

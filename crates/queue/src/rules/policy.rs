@@ -1,6 +1,7 @@
 //! Sets and removes the policies of queues. `task::limits` enforces their limits on running tasks.
 
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::op::SetPolicy;
 use crate::types::outcome::Outcome;
 use crate::types::queue_policy::{PolicyView, QueuePolicy};
@@ -51,7 +52,7 @@ fn place_queue(store: &mut TaskStore, set: &SetPolicy<'_>, policy: &QueuePolicy)
     };
     let moves = if part.spread.has_returned() { shards.is_some() } else { !policy.allows_spreading() };
     if moves && part.is_home() {
-        if !store.has_adopted() {
+        if store.edition() < Edition::V6 {
             return Err(Rejection::IsSpread);
         }
         store.move_queue(tenant, command, part.spread);

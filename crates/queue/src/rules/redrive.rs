@@ -64,7 +64,7 @@ pub(crate) fn readmit(
     Ok(Outcome::Redriven(view))
 }
 
-/// Redrives a task as version 0.4 does: it only needs room.
+/// Redrives a task by force: it only needs room.
 pub(crate) fn redrive(
     store: &mut TaskStore,
     redrive: &Redrive<'_>,

@@ -9,6 +9,7 @@ use crate::task::events::HistoryNote;
 use crate::task::lifecycle::LEASE_EXPIRED;
 use crate::task::store::TaskStore;
 use crate::types::backoff::RetryDelay;
+use crate::types::edition::Edition;
 use crate::types::failure::Failure;
 use crate::types::history::HistoryKind;
 use crate::types::signal::Transition;
@@ -43,7 +44,7 @@ impl TaskStore {
         if let Some(due_tasks) = due_tasks {
             return due_tasks.into_iter().for_each(|key| self.pass_deadline(key, observer));
         }
-        // Up to version 0.5, leases and delays get the rest of the limit, in the order of their times.
+        // Before that edition, leases and delays get the rest of the limit, in the order of their times.
         for _ in ended..self.due_limit() {
             let Some(key) = self.tasks.due.next(&self.clocks) else { return };
             self.pass_deadline(key, observer);
@@ -51,9 +52,10 @@ impl TaskStore {
     }
 
     /// Returns the tasks whose leases and delays end in an entry with these clocks. `None` before
-    /// [`crate::Op::AdoptRules`].
+    /// [`Edition::V6`].
     pub(super) fn due_tasks(&self, now: Stamps) -> Option<Vec<u64>> {
-        self.has_adopted.then(|| self.tasks.due.turns(now, self.due_limit(), |queue| &self.tasks.queue(queue).delayed))
+        (self.edition >= Edition::V6)
+            .then(|| self.tasks.due.turns(now, self.due_limit(), |queue| &self.tasks.queue(queue).delayed))
     }
 
     /// Ends the delay or the lease of a task, unless the task has just expired.

@@ -106,11 +106,6 @@ impl TaskStore {
         }
     }
 
-    /// Lets histories name the instances of workers from now on. Version 0.3 cannot read such entries.
-    pub(crate) fn record_instances(&mut self) {
-        self.records_instances = true;
-    }
-
     /// Returns the process that holds a task, for the entry that ends its attempt. Completions have none, so that tasks
     /// without a failure take no more space.
     pub(crate) fn recorded_instance(&self, slot: Slot) -> Option<Arc<str>> {

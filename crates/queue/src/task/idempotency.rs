@@ -8,6 +8,7 @@ use crate::state::packed::Field;
 use crate::state::task::{Slot, Task};
 use crate::task::store::TaskStore;
 use crate::types::create::{Create, CreationKey, IdempotencyKey};
+use crate::types::edition::Edition;
 use crate::types::id::TaskKey;
 use crate::types::idempotency::scope_digest;
 use crate::types::options::IdempotencyMode;
@@ -39,8 +40,8 @@ impl TaskStore {
 
     /// Returns the binding of a queue's key, if it is valid now.
     pub(super) fn binding(&self, queue: u32, scope: &[u8; 16]) -> Option<BoundKey> {
-        // Up to version 0.5, a shorter window of the queue also ends its earlier keys.
-        let window = |key: &BoundKey| if self.has_adopted { key.window } else { self.own_window(queue) };
+        // Before edition 6, a shorter window of the queue also ends its earlier keys.
+        let window = |key: &BoundKey| if self.edition >= Edition::V6 { key.window } else { self.own_window(queue) };
         self.bindings.get(scope).filter(|key| self.is_valid(&BoundKey { window: window(key), ..*key }))
     }
 

@@ -20,6 +20,7 @@ use crate::state::lanes::{KeyedTasks, Rank, Turn, rank};
 use crate::state::packed::Field;
 use crate::state::task::{Slot, Stage, Task};
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::options::TaskMetadata;
 
 impl TaskStore {
@@ -62,7 +63,7 @@ impl TaskStore {
     /// Returns whether a new task must wait behind tasks that are due, because they can have its ordering key.
     pub(crate) fn must_follow_due(&self, queue: u32, options: &TaskMetadata) -> bool {
         options.ordering_key.is_some()
-            && self.has_adopted
+            && self.edition >= Edition::V6
             && self.tasks.queue(queue).delayed.has_due(self.delay_clocks())
     }
 

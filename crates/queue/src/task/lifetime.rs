@@ -9,6 +9,7 @@ use base::{LeaseTime, Millis, ScheduleTime};
 use crate::format::tables::table_of;
 use crate::state::slice::{Slice, kept_for};
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::idempotency::scope_digest;
 use crate::types::task::TaskView;
 
@@ -55,9 +56,9 @@ impl Lifetime {
 }
 
 impl TaskStore {
-    /// Returns for how long the idempotency key of a batch keeps it. Before the rules of 0.6, keys keep no batch.
+    /// Returns for how long the idempotency key of a batch keeps it. Before edition 6, keys keep no batch.
     pub(crate) fn batch_key_window(&self) -> Millis {
-        if self.has_adopted { self.policy.idempotency_window } else { Millis(0) }
+        if self.edition >= Edition::V6 { self.policy.idempotency_window } else { Millis(0) }
     }
 
     /// Returns the lifetime of a task that ends now.

@@ -12,9 +12,10 @@
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
 //! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
 //! | `idempotency`, `sessions`, `time` | what outlives a task, also across steps of the clock |
-//! | `lifetime`, `legacy_slices`, `retention` | how long ended tasks are kept, and their deletion |
+//! | `lifetime`, `retention` | how long ended tasks are kept, and their deletion |
 //! | `rows`, `live_row`, `save`, `restore`, `recount` | the checkpoint |
 //! | `paging` | tasks that are only in the checkpoint |
+//! | `replay` | the rules of earlier editions, and the conversions that end them |
 
 pub(crate) mod context;
 pub(crate) mod due;
@@ -22,7 +23,6 @@ pub(crate) mod entry;
 pub(crate) mod events;
 pub(crate) mod idempotency;
 pub(crate) mod keys;
-mod legacy_slices;
 pub(crate) mod lifecycle;
 pub(crate) mod lifetime;
 pub(crate) mod limits;
@@ -34,6 +34,7 @@ pub(crate) mod queues;
 pub(crate) mod quotas;
 pub(crate) mod ready;
 pub(crate) mod recount;
+mod replay;
 pub(crate) mod restore;
 pub(crate) mod retention;
 pub(crate) mod rows;

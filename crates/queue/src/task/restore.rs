@@ -27,6 +27,7 @@ use crate::state::window::position_of;
 use crate::task::live_row::LiveRow;
 use crate::task::paging::start::Admit;
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::id::TaskKey;
 use crate::types::queue_policy::Quota;
 use crate::types::stats::Totals;
@@ -59,7 +60,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.time_doubt = row.time_doubt;
         store.from_0_4_before = row.from_0_4_before;
         store.tasks.adopted_in = row.adopted_in;
-        (store.has_adopted, store.events.digest) = (row.digest.is_some(), row.digest.unwrap_or(0));
+        (store.edition, store.events.digest) = (row.edition, row.digest.unwrap_or(0));
         store.ids.epochs.clear();
         Ok(())
     })?;
@@ -232,7 +233,7 @@ impl Unsorted {
         }
         task.queue = store.queue_id(tenant, command).ok_or(Malformed)?;
         store.count_for_key(&task);
-        let may_stay_on_disk = admit != Admit::Any && store.has_adopted && !has_turn;
+        let may_stay_on_disk = admit != Admit::Any && store.edition >= Edition::V6 && !has_turn;
         if may_stay_on_disk && matches!(task.stage, Stage::Delayed(_)) {
             // The sums of its queue include it.
             store.count_paged_keys(&task, true);

@@ -18,6 +18,7 @@ use crate::state::slice::Slice;
 use crate::state::task::Task;
 use crate::task::context::TaskObserver;
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::id::TaskId;
 use crate::types::policy::Policy;
 use crate::types::task::TaskView;
@@ -30,8 +31,11 @@ impl TaskStore {
     /// Adds a task that has just ended, with the contents of its artifacts. Returns its slice.
     pub(crate) fn retain(&mut self, task: &Task, view: &TaskView, contents: Option<Arc<[u8]>>) -> u32 {
         let table = table_of(view.state);
-        let place =
-            if self.has_adopted { self.slice_for(task.queue, view) } else { self.legacy_slice_for(task.queue, view) };
+        let place = if self.edition < Edition::V6 {
+            self.legacy_slice_for(task.queue, view)
+        } else {
+            self.slice_for(task.queue, view)
+        };
         let slice = &self.ended.slices[place];
         let bytes = stored_bytes(view);
         self.ended.ledger.add(&view.tenant, RecordPlace { table, slice: slice.number }, task.key, bytes);

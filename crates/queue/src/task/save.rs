@@ -260,6 +260,7 @@ impl TaskStore {
             time_doubt: self.time_doubt,
             from_0_4_before: self.from_0_4_before,
             adopted_in: self.tasks.adopted_in,
+            edition: self.edition,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Producer sessions. A repeated creation returns the first task until the floor of its session has passed it.
 //!
-//! While a member is older than version 0.4, the text of a session key travels as an ordinary key, so a creation and
-//! its repeat can arrive in different forms. The first task that a session creates in the shard separates two periods.
+//! In the logs of a cluster with a member of version 0.3, the text of a session key is an ordinary key, so a creation
+//! and its repeat can differ in form. The first task that a session creates in the shard separates two periods.
 //! Before it, an ordinary key is bound as in every release. After it, such a text counts as a session key in both
 //! forms, and a session key also finds the task to which its text was bound before.
 

@@ -4,6 +4,7 @@ use base::limits::SHARDS_MAX;
 
 use crate::task::store::TaskStore;
 use crate::types::create::Create;
+use crate::types::edition::Edition;
 use crate::types::rejection::Rejection;
 use crate::types::signal::Signal;
 use crate::types::spread::{QueuePart, SPREAD_QUEUES_MAX, SPREAD_SHARE, SessionMarks, Spread};
@@ -15,12 +16,12 @@ impl TaskStore {
         if !(2..=SHARDS_MAX).contains(&shards) || home.0 >= shards || self.parts.get(tenant, command).is_some() {
             return Ok(false);
         }
-        let has_share = self.has_adopted && self.parts.count_of(tenant) < SPREAD_SHARE;
+        let has_share = self.edition >= Edition::V6 && self.parts.count_of(tenant) < SPREAD_SHARE;
         if self.parts.all().len() >= SPREAD_QUEUES_MAX * if has_share { 2 } else { 1 } {
             return Err(Rejection::TooManySpread);
         }
         let queue = self.open_queue(tenant, command).ok_or(Rejection::TooManyQueues)?;
-        let divides_imports = self.has_adopted && self.tasks.queue(queue).counters.totals.created == 0;
+        let divides_imports = self.edition >= Edition::V6 && self.tasks.queue(queue).counters.totals.created == 0;
         let (last_session, last_sequence) = self.sessions.highest(tenant, self.clocks.lease);
         self.keep_part(
             tenant,

@@ -22,6 +22,7 @@ use crate::state::spread::QueueParts;
 use crate::state::task::{Due, Slot, Stage, Task, estimate};
 use crate::task::context::EffectBuffer;
 use crate::types::admission::Footprint;
+use crate::types::edition::Edition;
 use crate::types::history::Terms;
 use crate::types::id::{TaskId, TaskKey};
 use crate::types::op::Originator;
@@ -51,9 +52,8 @@ pub(crate) struct TaskStore {
     pub(super) is_conserving: bool,
     /// See [`crate::Op::AllowPaging`].
     pub(super) paging_head: Option<u32>,
-    /// See [`crate::Op::AdoptRules`].
-    pub(super) has_adopted: bool,
-    /// The entry with that operation, if the data before it comes from version 0.4 or earlier.
+    pub(super) edition: Edition,
+    /// The entry with [`crate::Op::AdoptRules`], if the data before it comes from version 0.4 or earlier.
     pub(super) from_0_4_before: Option<Index>,
     /// See [`crate::Op::DoubtTime`].
     pub(super) time_doubt: Millis,
@@ -108,7 +108,7 @@ impl TaskStore {
             records_instances: false,
             is_conserving: false,
             paging_head: None,
-            has_adopted: false,
+            edition: Edition::V5,
             from_0_4_before: None,
             was_converted_from_0_4: false,
             time_doubt: Millis(0),
@@ -130,38 +130,18 @@ impl TaskStore {
     /// Replaces the cluster-wide settings.
     pub(crate) fn configure(&mut self, policy: Policy) {
         self.policy = policy;
-        if self.has_adopted {
+        if self.edition >= Edition::V6 {
             self.fit_slices_to_settings();
         }
     }
 
-    /// See [`crate::Op::AdoptRules`].
-    pub(crate) fn adopt_rules(&mut self, is_from_0_4: bool) {
-        if !std::mem::replace(&mut self.has_adopted, true) {
-            self.from_0_4_before = is_from_0_4.then_some(self.entry.index);
-            self.tasks.adopted_in = Some(self.entry.index);
-            self.events.digest = 0;
-            self.hold_legacy_slices();
-        }
-    }
-
-    /// Returns the first entry whose data does not come from version 0.4 or earlier, as far as the log says.
-    pub(crate) fn end_of_0_4(&self) -> Index {
-        self.from_0_4_before.unwrap_or_default()
-    }
-
-    /// See [`crate::QueueMachine::is_from_0_4`].
-    pub(crate) fn is_from_0_4(&self) -> bool {
-        if self.has_adopted { self.from_0_4_before.is_some() } else { self.was_converted_from_0_4 }
-    }
-
-    pub(crate) fn has_adopted(&self) -> bool {
-        self.has_adopted
+    pub(crate) fn edition(&self) -> Edition {
+        self.edition
     }
 
     /// See [`base::machine::StateMachine::digest`].
     pub(crate) fn digest(&self) -> Option<u64> {
-        self.has_adopted.then_some(self.events.digest)
+        (self.edition >= Edition::V6).then_some(self.events.digest)
     }
 
     pub(crate) fn limit_due(&mut self, due_per_entry: usize) {

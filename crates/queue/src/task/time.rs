@@ -1,11 +1,12 @@
 //! Steps of the schedule clock. None deletes an ended task at once.
 
-use base::{LeaseTime, Millis, ScheduleTime};
+use base::{Millis, ScheduleTime};
 
 use crate::format::tables::table_of;
 use crate::state::slice::kept_for;
 use crate::task::lifetime::length;
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::task_state::State;
 
 /// Longest time for which deletion waits after a step, on the lease clock. It lets an operator correct the time.
@@ -43,11 +44,10 @@ impl TaskStore {
             let rest = slice.ends(&self.policy.retention) - now.schedule;
             if (1..=step.0.saturating_add(WAIT_MAX.0)).contains(&rest.0) {
                 let until = now.lease + rest.min(WAIT_MAX);
-                if self.has_adopted {
-                    slice.held_until = slice.held_until.max(Some(until));
+                if self.edition < Edition::V6 {
+                    slice.hold_as_keyed(until, self.policy.idempotency_window);
                 } else {
-                    let keyed = LeaseTime(until.0.saturating_sub(self.policy.idempotency_window.0));
-                    slice.last_keyed = slice.last_keyed.max(Some(keyed));
+                    slice.held_until = slice.held_until.max(Some(until));
                 }
                 self.saves.slices = true;
             }
@@ -67,7 +67,7 @@ impl TaskStore {
             for slice in self.ended.slices.iter_mut().filter(|slice| slice.table == table) {
                 let kept = if slice.drops.is_some() { longest } else { general };
                 let mut latest = now + length(kept) + kept;
-                if let (true, Some(drops)) = (self.has_adopted, slice.drops) {
+                if let (true, Some(drops)) = (self.edition >= Edition::V6, slice.drops) {
                     // Its tasks may have ended under a policy that no longer exists.
                     latest = latest.max(ScheduleTime(drops.0.saturating_sub(back.0)));
                 }

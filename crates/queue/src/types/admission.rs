@@ -187,10 +187,6 @@ pub struct ShardUsage {
     pub staying_tasks: u64,
     /// Whether it is time for [`crate::Op::AllowPaging`].
     pub wants_paging: bool,
-    /// Whether the shard still needs [`crate::Op::AdoptRules`].
-    pub has_old_rules: bool,
-    /// See [`crate::QueueMachine::is_from_0_4`].
-    pub is_from_0_4: bool,
     /// The number of slices of ended tasks.
     pub slices: usize,
     /// The number of tasks in memory that have an error, and so have taken their reserved memory.

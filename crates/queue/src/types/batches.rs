@@ -597,10 +597,6 @@ pub struct BatchOf {
 /// What the leader of a shard must do and report for its batches.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BatchDuties {
-    /// Whether the shard still needs [`BatchOp::Adopt`].
-    pub is_legacy: bool,
-    /// Whether the shard has applied [`BatchOp::AdoptReruns`].
-    pub is_current: bool,
     /// The number of batches in memory.
     pub resident: usize,
     /// The number of batches that have not ended.

@@ -167,10 +167,6 @@ pub struct CallbackPage {
     pub next: Option<CallbackId>,
     /// The lease clock. Only differences to [`Callback::due`] are meaningful.
     pub now: LeaseTime,
-    /// Whether the shard records callbacks.
-    pub has_begun: bool,
-    /// Whether the shard has applied [`CallbackOp::Adopt`].
-    pub has_adopted: bool,
     /// The size of all records in callbacks. See [`KEPT_BYTES_MAX`].
     pub kept_bytes: usize,
 }

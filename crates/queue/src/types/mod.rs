@@ -14,6 +14,7 @@ pub(crate) mod bulk;
 pub(crate) mod callbacks;
 pub(crate) mod channels;
 pub(crate) mod create;
+pub(crate) mod edition;
 pub(crate) mod events;
 pub(crate) mod failure;
 pub(crate) mod history;

@@ -10,6 +10,7 @@ use crate::types::batches::BatchOp;
 use crate::types::bulk::{BulkId, BulkStart, BulkState, BulkStep};
 use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, ReadyAt};
+use crate::types::edition::Edition;
 use crate::types::failure::Failure;
 use crate::types::history::Actor;
 use crate::types::id::{LeaseToken, TaskKey};
@@ -87,7 +88,7 @@ pub enum Op<'a> {
     },
     /// Returns a dead, failed or cancelled task to its queue, under the rules for new tasks.
     Readmit(Redrive<'a>),
-    /// A forced redrive, and each redrive of version 0.4. It ignores unique keys, the size of the payload and the order
+    /// A forced redrive. It ignores unique keys, the size of the payload and the order
     /// of tasks.
     Redrive(Redrive<'a>),
     /// Changes a delayed or ready task.
@@ -206,12 +207,14 @@ pub enum Op<'a> {
     /// Delays the deletion of what has ended, because the schedule clock is about to make a step of this length that no
     /// other node confirms.
     PostponeDeletion(Millis),
-    /// Makes the shard follow the rules of version 0.6: ended tasks share a slice by their lifetimes, a key keeps the
-    /// window of its creation, queues take turns at due times, spread queues can return, and replicas keep a digest.
-    /// A repeat has no effect.
+    /// Raises the edition of the shard, and converts its state. It includes all earlier adoptions, and a repeat has no
+    /// effect.
+    Adopt(Edition),
+    /// Raises the edition to [`Edition::V6`]: ended tasks share a slice by their lifetimes, a key keeps the window of
+    /// its creation, queues take turns at due times, spread queues can return, and replicas keep a digest.
     AdoptRules {
         /// The data comes directly from version 0.4 or earlier. Its batches [keep their
-        /// runs](crate::batches::AddTasks::keeps_runs), and nodes choose the defaults of requests by it.
+        /// runs](crate::batches::AddTasks::keeps_runs).
         is_from_0_4: bool,
     },
     /// Advances the schedule clock and all delays by a time in which no node ran. It ends its entry.
@@ -242,6 +245,17 @@ pub enum Op<'a> {
         /// JSON.
         message: &'a [u8],
     },
+}
+
+impl Op<'_> {
+    /// Returns the edition of the first release that can apply the operation. No node proposes it while a member may be
+    /// older.
+    pub fn edition(&self) -> Edition {
+        match self {
+            Op::Adopt(edition) => *edition,
+            _ => Edition::V6,
+        }
+    }
 }
 
 /// How a worker ends its attempt.
@@ -552,6 +566,7 @@ impl Originator {
             | Op::SpreadIfNew { .. }
             | Op::Mirror(_)
             | Op::ForgetSessions { .. }
+            | Op::Adopt(_)
             | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)

@@ -54,7 +54,7 @@ pub struct SessionKey {
 impl SessionKey {
     /// Reads a key. Returns `None` for an ordinary key.
     ///
-    /// Each session key has one spelling, because a member of an older version compares the text.
+    /// Each session key has one spelling, because old logs compare the text.
     pub fn parse(text: &str) -> Option<SessionKey> {
         let (session, numbers) = text.strip_prefix(PREFIX)?.split_at_checked(32)?;
         let (sequence, floor) = numbers.strip_prefix(':')?.split_once(':')?;

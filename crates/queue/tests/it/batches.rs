@@ -12,8 +12,7 @@ use crate::batch_steps::{
 };
 use crate::support::{Shard, claim, lease};
 
-/// Goal: the results of ended batches take no room, so later dependents still receive their inputs. Version 0.3 dropped
-/// them after 64 MiB.
+/// Goal: the results of ended batches take no room, so later dependents still receive their inputs.
 #[test]
 fn every_dependent_receives_its_input() {
     let mut shard = adopted();
@@ -227,14 +226,12 @@ fn batches_of_the_earlier_rules_are_adopted() {
     let mut shard = Shard::new(1_767_225_600_000);
     let legacy = |shard: &mut Shard, number, tasks| {
         let request = AddTasks { absent_at: Index(0), ..request(shard, number, tasks) };
-        assert_eq!(Op::Batch(BatchOp::Add(request.clone())).since(), queue::version::ALWAYS);
         add(shard, request);
     };
     legacy(&mut shard, 1, vec![task("a", &[])]);
     complete(&mut shard, "1");
     legacy(&mut shard, 2, vec![task("a", &[]), task("b", &[]), task("c", &["a", "b"])]);
-    let first = complete(&mut shard, "2");
-    assert_eq!(first.task.options.unwrap().since(), queue::version::ALWAYS);
+    complete(&mut shard, "2");
     shard.restart();
     shard.apply(&Op::Batch(BatchOp::Adopt));
     shard.restart();

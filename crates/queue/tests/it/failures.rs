@@ -13,7 +13,6 @@ use queue::op::{Create, End, LeaseRef, Redrive};
 use queue::options::TaskMetadata;
 use queue::outcome::Grant;
 use queue::search::Filter;
-use queue::version::V0_4;
 use queue::{Op, Outcome, State, TaskView, codec};
 
 use crate::support::{INFO, Shard, claim, lease};
@@ -38,7 +37,6 @@ fn report(shard: &mut Shard, report: &Op<'_>, details: ErrorDetails<'_>) -> Outc
     if let Op::EndAttempt { end: End::Retry { failure, .. } | End::Fail { failure, .. }, .. } = &mut op {
         failure.details = Some(details);
     }
-    assert_eq!(op.since(), V0_4);
     shard.apply(&op)
 }
 

@@ -223,7 +223,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
         Op::Batch(op) => {
             !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. } | BatchOp::Rerun(_) | BatchOp::Skip { .. })
         }
-        Op::ForgetSessions { .. } | Op::AllowPaging { .. } | Op::AdoptRules { .. } => true,
+        Op::ForgetSessions { .. } | Op::AllowPaging { .. } | Op::AdoptRules { .. } | Op::Adopt(_) => true,
         Op::CountOutage(_) | Op::DoubtTime(_) => true,
         _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
@@ -549,6 +549,7 @@ fn operations() {
             slice: Some(300),
         })),
         Op::AdoptRules { is_from_0_4: true },
+        Op::Adopt(queue::Edition::V7),
         Op::Batch(BatchOp::Add(AddTasks { keeps_runs: true, parent: None, ..child_batch() })),
         Op::Batch(BatchOp::Add(AddTasks {
             recognition: Some(Box::new(Recognition { saved: Some(300), ..Recognition::default() })),

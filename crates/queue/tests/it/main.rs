@@ -6,6 +6,7 @@ mod batch_steps;
 mod batches;
 mod channels;
 mod deletion;
+mod editions;
 mod failures;
 mod figures;
 mod formats;

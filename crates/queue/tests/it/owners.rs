@@ -2,14 +2,12 @@
 
 use base::Millis;
 use queue::schedules::{Declare, OWNERS_OF_TENANT_MAX, ROLLBACK_AFTER, SUPERSEDED_MAX};
-use queue::version::V0_5;
 use queue::{Op, Outcome};
 
 use crate::support::Shard;
 
 fn takes_effect(shard: &mut Shard, tenant: &str, owner: &str, list: usize) -> bool {
     let op = Op::Declare(Declare { tenant, owner, list: (list as u128).to_be_bytes() });
-    assert_eq!(op.since(), V0_5);
     shard.apply(&op) == Outcome::Done
 }
 

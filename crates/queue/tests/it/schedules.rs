@@ -9,7 +9,6 @@ use queue::options::TaskMetadata;
 use queue::schedules::{
     Missed, OF_TENANT_MAX, ScheduleName, ScheduleOp, ScheduleStep, SchedulesOf, SetSchedule, TaskSchedule,
 };
-use queue::version::{ALWAYS, V0_5};
 use queue::{Answer, Op, Outcome, Query, QueueMachine, Rejection, codec};
 
 use crate::batch_steps::{add, complete, duties, fail, pass, redrive, task};
@@ -60,7 +59,6 @@ fn only_the_later_operation_exceeds_a_thousand() {
     assert_eq!(shard.apply(&released("acme")), Outcome::Done);
     assert_eq!(shard.apply(&set("y")), Outcome::Done);
 
-    assert_eq!((released("acme").since(), set("x").since()), (ALWAYS, V0_5));
     let (mut old, mut new) = (Vec::new(), Vec::new());
     codec::encode(&released("acme"), &mut old);
     codec::encode(&set("x"), &mut new);
@@ -108,7 +106,7 @@ fn shard_with_workflow() -> Shard {
     let (mut shard, mut nightly) = (Shard::new(1_000), schedule("acme", "nightly"));
     nightly.task.options = TaskMetadata { starts_batch: true, ..TaskMetadata::default() }.stored();
     let op = Op::Schedule(ScheduleOp::Set(nightly));
-    assert_eq!((op.since(), shard.apply(&op)), (V0_5, Outcome::Done));
+    assert_eq!(shard.apply(&op), Outcome::Done);
     shard
 }
 

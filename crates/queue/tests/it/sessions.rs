@@ -10,7 +10,6 @@ use queue::idempotency::SessionKey;
 use queue::op::{Create, End, SetPolicy};
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::{QueueLimits, QueuePolicy};
-use queue::version::{ALWAYS, V0_4, V0_5};
 use queue::{Answer, Op, Outcome, Query, Rejection, TaskId, codec};
 
 use crate::support::{Shard, claim, lease};
@@ -135,7 +134,6 @@ fn the_sessions_that_were_idle_longest_are_forgotten() {
             shard.restart();
         }
         let forget = |keep| Op::ForgetSessions { idle_since, keep };
-        assert_eq!(forget(0).since(), V0_5);
         shard.apply(&forget(2));
         assert_eq!(send(&mut shard, mail(), of(2, 2)), Outcome::Replayed(tasks[2]));
         shard.apply(&forget(0));
@@ -196,8 +194,6 @@ fn a_session_lasts_for_the_longest_window_of_its_queues() {
 
 #[test]
 fn before_the_first_session_its_text_is_an_ordinary_key() {
-    assert_eq!(mail().keyed(&key(1, 1).to_string()).since(), ALWAYS);
-    assert_eq!(mail().in_session(key(1, 1)).since(), V0_4);
     let mut shard = Shard::new(START);
     new(&send_as_text(&mut shard, mail(), key(5, 5)));
     let late = new(&send_as_text(&mut shard, mail(), key(1, 1)));

@@ -261,6 +261,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             wants_checkpoint: self.group.wants_checkpoint(),
             waiting: self.waiters.len(),
             skipped: self.skipped,
+            members_since: self.machine.as_ref().map_or((0, 0), S::members_since),
         }
     }
 

@@ -112,28 +112,26 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         let doubted = if self.must_open { self.loaded().time_doubt() } else { self.time_doubt };
         let (machine, is_alone) = (self.loaded(), self.members.configuration.members().len() == 1);
-        let is_known = |operation: &[u8]| S::since(operation) <= machine.members_since();
-        let [mut upgrading, mut opening, mut doubting, mut postponing, mut counting] = Default::default();
-        let upgrades = self.must_open && is_alone && machine.upgrading(&mut upgrading);
+        let upgrading = if self.must_open { machine.upgrading(is_alone) } else { Vec::new() };
+        let [mut opening, mut doubting, mut postponing, mut counting] = Default::default();
         let opens = self.must_open && machine.opening(&mut opening);
-        let doubts = doubt != doubted && machine.doubting_time(doubt, &mut doubting) && is_known(&doubting);
+        let doubts = doubt != doubted && machine.doubting_time(doubt, &mut doubting);
         let (step, corrected) = (self.agreed(now).wall - self.proposed_stamps.schedule, correction(stepped, doubted));
         let outage = self.outages.outage(Millis(stepped.0 - corrected.0));
         // At an election, the clocks of a majority confirm the step if they agree.
         let is_confirmed = self.must_open && !is_alone && self.agreement.is_settled() && corrected == Millis(0);
         let postpones = self.outages.postpones_deletion(stepped, is_confirmed)
-            && machine.before_unconfirmed_step(step, &mut postponing)
-            && (is_alone || is_known(&postponing));
-        // An older version lets the clock lag after sleep, so even a single node cannot tell how long it was stopped.
-        let counts = outage > Millis(0) && machine.after_outage(outage, &mut counting) && is_known(&counting);
-        let operations =
-            [(upgrades, upgrading), (opens, opening), (doubts, doubting), (postpones, postponing), (counts, counting)];
-        let proposes = operations.iter().any(|(is_due, _)| *is_due);
+            && machine.before_unconfirmed_step(step, &mut postponing);
+        let counts = outage > Millis(0) && machine.after_outage(outage, &mut counting);
+        let others = [(opens, opening), (doubts, doubting), (postpones, postponing), (counts, counting)];
+        let mut operations = upgrading;
+        operations.extend(others.into_iter().filter_map(|(is_due, operation)| is_due.then_some(operation)));
+        let proposes = !operations.is_empty();
         if proposes {
             let (term, index) = (self.status.term, self.group.status().last.next());
             let mut entry = Vec::new();
             put_header(&EntryInfo { term, index, stamps: self.proposed_stamps, seed: seeds() }, &mut entry);
-            operations.iter().filter(|(is_due, _)| *is_due).for_each(|(_, operation)| entry.put_bytes(operation));
+            operations.iter().for_each(|operation| entry.put_bytes(operation));
             self.group.propose(term, entry)?;
             fx.transitions.extend(postpones.then_some(Transition::Stepped { shard: self.id, by: stepped }));
         }

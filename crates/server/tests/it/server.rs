@@ -117,7 +117,6 @@ pub(crate) fn settings() -> Settings {
             ..Policy::default()
         },
         spreads_queues: false,
-        has_defaults_of_0_4: None,
         http: HttpSettings {
             addr: "127.0.0.1:0".parse().expect("an address"),
             client_addr: None,

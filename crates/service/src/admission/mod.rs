@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 use queue::QueueMachine;
 use queue::account::Account;
 use queue::admission::{Demand, Footprint, Level, Pressure, ShardUsage, Shortage, admit};
-use queue::version::V0_6;
 
 use crate::error::{LegacyErrorText, rejected};
 
@@ -63,10 +62,8 @@ struct Scarce {
     overdraft: Overdraft,
     /// Selects the resource.
     bytes: fn(Footprint) -> u64,
-    /// Whether the data of the tenants are the cause.
+    /// Whether the data of the tenants are the cause. Only then are small tenants spared.
     is_explained: bool,
-    /// Whether small tenants are spared. An older member does not report its overdraft.
-    has_order: bool,
 }
 
 /// A demand that was not admitted.
@@ -84,7 +81,7 @@ impl Scarcity {
 
     fn with_growth(&self, tenant: &str, disk_bytes: u64) -> Pressure {
         let level = |scarce: Option<Scarce>, growth| {
-            let weight = |scarce: Scarce| if scarce.has_order { self.weight(scarce, tenant) } else { 1.0 };
+            let weight = |scarce: Scarce| if scarce.is_explained { self.weight(scarce, tenant) } else { 1.0 };
             scarce.map_or(Level::Enough, |scarce| order::level(scarce.overdraft, weight(scarce), growth))
         };
         Pressure { memory: level(self.memory, 0), disk: level(self.disk, disk_bytes), ..Pressure::default() }
@@ -140,10 +137,10 @@ impl Admission {
     pub fn scarcity(&self) -> Option<Scarcity> {
         let (memory, disk) = (self.node.memory_overdraft(), self.node.disk_overdraft());
         memory.or(disk)?;
-        let (shares, is_current) = (self.shares.lock().clone(), self.node.behind(V0_6).is_none());
+        let shares = self.shares.lock().clone();
         let scarce = |overdraft, bytes: fn(Footprint) -> u64, used: u64| {
             let is_explained = bytes(shares.total) > used / EXPLAINING_PART;
-            Scarce { overdraft, bytes, is_explained, has_order: is_explained && is_current }
+            Scarce { overdraft, bytes, is_explained }
         };
         let memory_used = if self.node.is_bloated() { u64::MAX } else { self.node.memory_used().unwrap_or(0) };
         let memory = memory.map(|overdraft| scarce(overdraft, |of| of.memory, memory_used));

@@ -11,8 +11,7 @@ use cluster::{Freshness, Unavailable};
 use queue::admission::Demand;
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, Addition, BatchId, BatchOp, BatchView, COMPARED_MAX, batch_text, home_of};
-use queue::version::{ALWAYS, V0_4, V0_5, Version};
-use queue::{Rejection, TaskId};
+use queue::{Edition, Rejection, TaskId};
 
 use crate::batches::resources::batch_to_api;
 use crate::batches::stored::{TRIES_MAX, find, not_found, page, summary_of, wake};
@@ -22,10 +21,6 @@ use crate::shards::{Applied, Shards};
 use crate::writing::refusal;
 use crate::writing::wait_for_delivery;
 use crate::{operations, queries};
-
-/// How often, and at which interval, the first request to a shard asks whether the versions of all members are known.
-const VERSION_TRIES_MAX: usize = 40;
-const VERSION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time after which a request that waits for its tasks asks whether their shard is full.
 const FULL_INTERVAL: Duration = Duration::from_millis(100);
@@ -55,17 +50,18 @@ pub(super) struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Creates the batch, or adds tasks to it. `rules` is the result of [`Change::adopt`].
-    pub(super) async fn add(&self, mut request: AddTasks<'_>, mut rules: Version) -> ApiResult<Added> {
-        if rules < V0_5 && request.recognition.take().is_some() {
-            request.body = [0; 16];
+    /// Creates the batch, or adds tasks to it.
+    pub(super) async fn add(&self, mut request: AddTasks<'_>) -> ApiResult<Added> {
+        if !self.shards.has_adopted(self.home(), Edition::V7) {
+            // A leader of 0.6 leaves this to the first batch of the shard.
+            self.submit(BatchOp::AdoptReruns).await?.1.map_err(|rejection| refusal(&rejection))?;
         }
         // An outdated state costs one more try, because the state machine checks `absent_at`.
         let mut freshness = Freshness::STALE;
         // Each child batch that is compared may have to wake.
         for _ in 0..TRIES_MAX + if request.parent.is_some() { COMPARED_MAX } else { 0 } {
             // The parent of a child batch remembers the request.
-            if rules >= V0_4 && request.is_new && request.parent.is_none() {
+            if request.is_new && request.parent.is_none() {
                 match self.find(freshness).await? {
                     (position, Some(closed @ Found::Closed(_))) => {
                         return self.repeat(position, &closed, &request).await;
@@ -94,14 +90,12 @@ impl Change<'_> {
                 (_, Err(rejection)) => return Err(refusal(&rejection)),
             }
             freshness = Freshness::Linearizable;
-            rules = self.adopt(freshness).await?;
         }
         Err(unavailable(Unavailable::Overloaded))
     }
 
     /// Cancels the batch. Also returns whether it was closed, and so has stayed as it is.
     pub(super) async fn cancel(&self) -> ApiResult<((Position, BatchView), bool)> {
-        self.adopt(Freshness::STALE).await?;
         for _ in 0..TRIES_MAX {
             match self.submit(BatchOp::Cancel { tenant: self.tenant, id: self.id }).await? {
                 (position, Ok(())) => return Ok((self.delivered(position, true).await?, false)),
@@ -122,7 +116,6 @@ impl Change<'_> {
 
     /// Applies a rerun or a skip that the caller has checked against the batch.
     pub(super) async fn repair(&self, op: BatchOp<'_>) -> ApiResult<Position> {
-        self.adopt(Freshness::STALE).await?;
         for _ in 0..TRIES_MAX {
             match self.submit(op.clone()).await? {
                 (position, Ok(())) => return Ok(position),
@@ -182,31 +175,6 @@ impl Change<'_> {
         let of = summary_of(self.id);
         let (position, found) = find(self.shards, &of, freshness, None).await?;
         Ok((position, found.filter(|found| found.view(&of).tenant == *self.tenant)))
-    }
-
-    /// Lets the home follow the newest rules that all members know. Returns their version.
-    pub(super) async fn adopt(&self, freshness: Freshness) -> ApiResult<Version> {
-        let (_, duties) = self.shards.read(self.home(), queries::batch_duties(), freshness).await?;
-        let is_unused = duties.is_legacy && duties.resident == 0;
-        for _ in 0..VERSION_TRIES_MAX {
-            if duties.is_current || self.is_adopted(BatchOp::AdoptReruns).await? {
-                return Ok(V0_5);
-            }
-            if !is_unused || self.shards.node().older(V0_5).is_some() {
-                return Ok(if !duties.is_legacy || self.is_adopted(BatchOp::Adopt).await? { V0_4 } else { ALWAYS });
-            }
-            // A member of a new cluster has not reported its version yet. That is no reason for older rules.
-            tokio::time::sleep(VERSION_INTERVAL).await;
-        }
-        Err(self.shards.versions().not_executed(V0_5, Unavailable::Upgrading))
-    }
-
-    /// Proposes newer rules. Returns false if a member may be too old for them.
-    async fn is_adopted(&self, adoption: BatchOp<'_>) -> ApiResult<bool> {
-        match self.submit(adoption).await {
-            Err(problem) if problem.code == Code::UpgradeInProgress => Ok(false),
-            submitted => submitted.map(|_| true),
-        }
     }
 
     async fn wake(&self, dormant_at: Position) -> ApiResult<()> {

@@ -10,18 +10,17 @@ use cluster::Freshness;
 use data_encoding::HEXLOWER;
 use queue::batches::{AddTasks, Addition, BatchId, Parent, Recognition, batch_id, home_of, new_id};
 use queue::history::{HistoryKind, entries};
-use queue::version::{V0_5, V0_6};
 use queue::{TaskView, idempotency};
 use serde_json::value::RawValue;
 
 use crate::batches::changes::{Added, Change};
+use crate::batches::choices::when_full;
 use crate::batches::identities::{Children, check_key, shortened};
 use crate::batches::members::{check_count, parse_batch, parse_tasks, parsed_bytes};
 use crate::batches::service::{Batches, digest};
 use crate::caller::Caller;
 use crate::checks::no_unknown_field;
 use crate::create::TraceContext;
-use crate::defaults::when_full;
 use crate::error::{MapField, invalid_body};
 use crate::lookup::{self, Search};
 use crate::queries;
@@ -85,17 +84,13 @@ impl Batches {
         let _room = self.rooms.batches.reserve(parsed_bytes(tasks) + copied).await?;
         let id = adder_name(task);
         let children = Children::read(&id, tasks).map_err(locate)?;
-        if children.has_keys() || batch_key.is_some() {
-            self.shards.versions().require(V0_5)?;
-        }
         let when_full = when_full(body.when_full.as_deref().or(child.as_ref().and_then(|of| of.when_full.as_deref())))?;
-        let saved = self.shards.node().behind(V0_6).is_none().then(|| saved_digest(task));
         let request = AddTasks {
             id: parent.batch,
             key: request_key(task, body, tasks, child.as_ref())?,
             body: children.digest(child.as_ref()),
             parent: Some(parent),
-            recognition: Some(Box::new(recognition(task, saved, body, &children, child.as_ref()))),
+            recognition: Some(Box::new(recognition(task, body, &children, child.as_ref()))),
             ..AddTasks::default()
         };
         if self.may_double(task, &request).await? {
@@ -168,16 +163,15 @@ fn saved_digest(task: &TaskView) -> u64 {
 
 fn recognition(
     task: &TaskView,
-    saved: Option<u64>,
     body: &ChildrenBody<'_>,
     children: &Children<'_>,
     child: Option<&BatchBody<'_>>,
 ) -> Recognition {
     let run =
         task.options.as_ref().and_then(|options| options.batch.as_ref()).map_or(0, |part| part.run + part.revision);
-    let batch_key = body.batch_key.as_deref();
+    let (batch_key, saved) = (body.batch_key.as_deref(), Some(saved_digest(task)));
     let is_marked = batch_key.is_some() || children.has_keys() || children.has_occurrences;
-    // Requests with different keys can have equal tasks on purpose, as the parts of a list from an SDK of 0.4 do.
+    // Requests with different keys can have equal tasks on purpose.
     if body.key.is_some() && !is_marked {
         return Recognition { task: Some(task.id), run, saved, ..Recognition::default() };
     }
@@ -186,7 +180,7 @@ fn recognition(
     let attempt = shortened(idempotency::scope_digest("", "attempt", body.lease_token.as_deref().unwrap_or(&claim)));
     let batch = child.map(|child| children.child_match(child, batch_key));
     // Each attempt counts occurrences from its own beginning, which saved state moves.
-    let is_numbered = (body.key.is_some() || children.has_occurrences) && saved.unwrap_or(0) == 0;
+    let is_numbered = (body.key.is_some() || children.has_occurrences) && saved == Some(0);
     let counts_equals = child.is_none() && !is_numbered;
     let unnumbered = if counts_equals { children.keyless.clone() } else { Vec::new() };
     Recognition { task: Some(task.id), run, attempt, tasks: children.identities.clone(), unnumbered, batch, saved }

@@ -11,6 +11,7 @@
 pub mod bars;
 mod changes;
 mod children;
+pub(crate) mod choices;
 pub(crate) mod edits;
 mod identities;
 pub(crate) mod inputs;

@@ -13,7 +13,6 @@ use cluster::{Freshness, Unavailable};
 use queue::State;
 use queue::admission::Demand;
 use queue::batches::{BatchOf, BatchOp, BatchState, BatchView, PartRun, PartView, Rerun, RerunPlan, Standing};
-use queue::version::V0_5;
 
 use crate::batches::changes::Change;
 use crate::batches::items::{Definition, Item};
@@ -178,7 +177,6 @@ async fn choose(change: &Change<'_>, caller: Caller<'_>, body: &PartChoiceBody<'
     let invalid = || invalid_body("task must be the name or the number of a task of the batch").map_field("task");
     let choice = choice.ok_or_else(invalid)?;
     change.shards.check_running()?;
-    change.shards.versions().require(V0_5)?;
     let number = if let PartChoice::Number(number) = choice { Some(number) } else { None };
     let (mut next, mut chosen, mut matches) = (Some(number.unwrap_or(0)), None, 0);
     while let Some(from) = next {

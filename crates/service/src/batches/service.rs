@@ -6,22 +6,20 @@ use api::ApiResult;
 use api::v1::resources::Batch;
 use api::v1::{AddTasksBody, BatchBody, OnRedrive, WhenFull};
 use base::{Position, ShardId};
-use cluster::Freshness;
 use config::settings::Settings;
 use queue::batches::{AddTasks, BatchId, batch_id, batch_text, home_of, new_id};
 use queue::idempotency;
 use queue::op::ReadyAt;
-use queue::version::{V0_5, V0_6};
 
 use crate::batch_queues::BatchQueues;
 use crate::batches::changes::{Added, Change};
+use crate::batches::choices::{on_redrive, when_full};
 use crate::batches::members::{Admission, Member, parse_batch, parse_tasks, parsed_bytes};
 use crate::batches::resources::batch_to_api;
 use crate::batches::stored::not_found;
 use crate::bulk::Bulk;
 use crate::caller::Caller;
 use crate::create::{TaskCreator, TraceContext};
-use crate::defaults::{on_redrive, when_full};
 use crate::ids;
 use crate::room::Rooms;
 use crate::shards::Shards;
@@ -85,20 +83,10 @@ impl Batches {
         let request = submission.request(caller, "");
         let home = ShardId(u16::from_be_bytes([request.key[0], request.key[1]]) % self.shards.count());
         let (id, is_sealed) = (new_id(home, request.key), !body.open.unwrap_or(false));
-        let keeps_runs = self.keeps_runs(on_redrive(body.on_redrive.as_deref())?).await?;
+        let keeps_runs = on_redrive(body.on_redrive.as_deref())? == OnRedrive::Keep;
         let request = AddTasks { id, is_new: true, is_sealed, description, keeps_runs, ..request };
         let when_full = when_full(body.when_full.as_deref())?;
         self.add_members(caller, request, &members, when_full, &submission.trace).await.map(Added::into_response)
-    }
-
-    /// Returns whether a new batch needs [`AddTasks::keeps_runs`]. Before version 0.5, every batch keeps its runs.
-    async fn keeps_runs(&self, asked: Option<OnRedrive>) -> ApiResult<bool> {
-        let (node, versions) = (self.shards.node(), self.shards.versions());
-        match asked {
-            Some(OnRedrive::Repeat) => versions.require(V0_5).map(|()| false),
-            Some(OnRedrive::Keep) if node.older(V0_5).is_none() => versions.require(V0_6).map(|()| true),
-            _ => Ok(self.shards.defaults().await?.on_redrive == OnRedrive::Keep && node.behind(V0_6).is_none()),
-        }
     }
 
     /// Adds tasks to an open batch, or seals it.
@@ -123,7 +111,7 @@ impl Batches {
         caller: Caller<'_>,
         request: AddTasks<'_>,
         members: &[Member<'_>],
-        when_full: Option<WhenFull>,
+        when_full: WhenFull,
         trace: &TraceContext,
     ) -> ApiResult<Added> {
         let parts = members.iter().map(|member| member.check(&self.creator, caller, trace));
@@ -131,9 +119,7 @@ impl Batches {
         self.shards.check_running()?;
         let tenant = caller.tenant();
         let change = Change { shards: &self.shards, tenant, id: request.id };
-        let rules = change.adopt(Freshness::STALE).await?;
-        let wants_to_wait = when_full.unwrap_or(self.shards.defaults().await?.when_full) == WhenFull::Wait;
-        let (general, waits_for_room) = (&self.settings.policy, wants_to_wait && rules >= V0_5);
+        let (general, waits_for_room) = (&self.settings.policy, when_full == WhenFull::Wait);
         let request = AddTasks { tasks: parts, ..request };
         let (parts, demand) = (&request.tasks, request.demand());
         let admission = Admission { caller, members, parts, demand, general, waits_for_room };
@@ -150,7 +136,7 @@ impl Batches {
                 self.creator.webhooks().prepare(part.shard).await;
             }
         }
-        change.add(AddTasks { tenant, ..request }, rules).await
+        change.add(AddTasks { tenant, ..request }).await
     }
 
     /// Cancels a batch with its tasks.

@@ -70,10 +70,3 @@ impl Conditions {
         self.pairs.iter().map(|(name, _)| name.as_str())
     }
 }
-
-/// Adds a condition that no task meets in any release. Up to 0.5.0, a leader ignores the empty lists of a stored
-/// request, and such a member can become the leader during an upgrade.
-pub(super) fn exclude_all_tasks(filter: &mut Map<String, Value>) {
-    filter.retain(|name, _| names::camel_case(name) != "createdBefore");
-    filter.insert("createdBefore".into(), "1970-01-01T00:00:00Z".into());
-}

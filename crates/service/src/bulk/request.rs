@@ -14,12 +14,11 @@ use config::settings::Names;
 use queue::bulk::steps::Plan;
 use queue::bulk::{BulkKind, Operation};
 use queue::outcome::State;
-use queue::version::{ALWAYS, V0_5, V0_6, Version, WIDE_FILTER_SINCE};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::bulk::conditions::{Conditions, check_values, exclude_all_tasks};
-use crate::defaults::{Defaults, when_full};
+use crate::batches::choices::when_full;
+use crate::bulk::conditions::{Conditions, check_values};
 use crate::error::invalid_body;
 use crate::filter::FilterBuilder;
 use crate::tasks::{clears_saved, keeps_attempts};
@@ -43,8 +42,6 @@ pub(super) struct Request {
     pub(super) plan: Plan,
     /// Whether the request selects all tasks of its queues.
     pub(super) takes_all: bool,
-    /// The first version that understands the request. Any member can become the leader that runs it.
-    pub(super) since: Version,
     /// The name of a condition with an empty list, because of which the request selects no task.
     pub(super) empty_list: Option<String>,
     /// The field `all` of a purge of dead letters.
@@ -68,7 +65,7 @@ pub(super) struct Bounds {
 /// `rate_max` only limits the rate of a request that names none.
 ///
 /// # Errors
-/// A member with another version has accepted a request that this version cannot read.
+/// Another version has accepted a request that this version cannot read.
 pub fn plan_of(operation: &Operation, rate_max: u64) -> ApiResult<Plan> {
     let Operation { kind, tenant, commands, request, .. } = operation;
     let command = commands.first().filter(|_| *kind == BulkKind::QueuePurge).map(|command| &**command);
@@ -99,22 +96,16 @@ impl Request {
         }
         Ok(request)
     }
+}
 
-    /// Returns the text to store with the operation. `json` is the text from which this request was read.
-    pub(super) fn to_store<'a>(&self, json: Cow<'a, [u8]>) -> ApiResult<Cow<'a, [u8]>> {
-        let mut request = parse_object(&json)?;
-        let fields = request.as_object_mut().expect("it was parsed as an object");
-        // The field selects nothing, and a leader of 0.6 would fail the operation because of it.
-        let has_all = fields.keys().any(|name| name.eq_ignore_ascii_case("all"));
-        if !has_all && self.empty_list.is_none() {
-            return Ok(json);
-        }
-        fields.retain(|name, _| !name.eq_ignore_ascii_case("all"));
-        if let Some(Value::Object(filter)) = fields.get_mut("filter").filter(|_| self.empty_list.is_some()) {
-            exclude_all_tasks(filter);
-        }
-        Ok(request.to_string().into_bytes().into())
-    }
+/// Returns the text of a checked request as it is stored with its operation.
+pub(super) fn to_store(json: &[u8]) -> ApiResult<Cow<'_, [u8]>> {
+    let mut request = parse_object(json)?;
+    let fields = request.as_object_mut().expect("it was parsed as an object");
+    // The field selects nothing, and a leader of 0.6 would fail the operation because of it.
+    let count = fields.len();
+    fields.retain(|name, _| !name.eq_ignore_ascii_case("all"));
+    Ok(if fields.len() == count { json.into() } else { request.to_string().into_bytes().into() })
 }
 
 /// What is known of an operation before its body is read.
@@ -143,22 +134,12 @@ impl Scope<'_> {
         if let Some(Lenient(names)) = body.states {
             let detail = "states must be one or more of DEAD, FAILED, CANCELLED and DELAYED";
             let states = states_of(names, &REDRIVE_STATES).ok_or_else(|| bad("states", detail))?;
-            let is_new = states.contains(&State::Cancelled) || states.contains(&State::Delayed);
-            request.since = request.since.max(if is_new { V0_5 } else { WIDE_FILTER_SINCE });
             request.plan.filter.states = states;
             request.takes_all = false;
         }
-        if let Some(clears) = clears_saved(text("savedState", body.saved_state)?.as_deref())? {
-            request.plan.clears_saved = clears;
-            request.since = request.since.max(V0_5);
-        }
-        let when_full = when_full(text("whenFull", body.when_full)?.as_deref())?;
-        let has_choice = when_full.is_some() || body.force.is_some();
-        request.plan.waits_for_room = when_full != Some(WhenFull::Refuse);
+        request.plan.clears_saved = clears_saved(text("savedState", body.saved_state)?.as_deref())?.unwrap_or(false);
+        request.plan.waits_for_room = when_full(text("whenFull", body.when_full)?.as_deref())? == WhenFull::Wait;
         request.plan.force = flag("force", body.force)?;
-        // That is the redrive of version 0.4, which also has another order.
-        request.plan.is_checked = !request.plan.force || request.plan.waits_for_room || request.since >= V0_5;
-        request.since = if has_choice { V0_6 } else { request.since };
         request.plan.keep_attempts = keeps_attempts(text("attempts", body.attempts)?.as_deref())?;
         if let Some(Lenient(seconds)) = body.delay {
             let ms = seconds.map(|seconds| seconds * 1000.0);
@@ -212,8 +193,6 @@ impl Scope<'_> {
         if conditions.empty_list.is_some() {
             filter.ids = Some(BTreeSet::new());
         }
-        let is_new = filter.batch.is_some() || filter.key.is_some() || filter.instance.is_some();
-        let since = if is_new || !filter.payload.is_empty() { WIDE_FILTER_SINCE } else { ALWAYS };
         let plan = Plan {
             kind: self.kind,
             filter,
@@ -229,7 +208,7 @@ impl Scope<'_> {
             is_checked: true,
         };
         let takes_all = conditions.empty_list.is_none() && conditions.names().all(|name| name == "command");
-        Ok(Request { plan, takes_all, since, empty_list: conditions.empty_list, all: false })
+        Ok(Request { plan, takes_all, empty_list: conditions.empty_list, all: false })
     }
 
     fn default_rate(&self) -> u64 {
@@ -260,19 +239,6 @@ impl Scope<'_> {
 fn states_of(names: Option<Vec<String>>, allowed: &[State]) -> Option<BTreeSet<State>> {
     let state = |name: &String| State::from_name(name).filter(|state| allowed.contains(state));
     names?.iter().map(state).collect::<Option<BTreeSet<State>>>().filter(|states| !states.is_empty())
-}
-
-/// Writes the defaults into a redrive, so that every leader runs it alike.
-pub(super) fn with_defaults(json: &[u8], defaults: Defaults) -> ApiResult<Vec<u8>> {
-    let mut request = parse_object(json)?;
-    for (field, default) in [("force", Value::from(defaults.force)), ("whenFull", defaults.when_full.name().into())] {
-        let given = request.as_object().and_then(|all| all.keys().find(|name| name.eq_ignore_ascii_case(field)));
-        let name = given.map_or(field, String::as_str).to_owned();
-        if request[&name].is_null() {
-            request[&name] = default;
-        }
-    }
-    Ok(request.to_string().into_bytes())
 }
 
 /// Returns the request that redrives the dead and failed tasks of a batch. `json` has the other fields.
@@ -429,20 +395,20 @@ mod tests {
         assert_eq!(plan.filter.states, [State::Leased].into());
     }
 
-    /// Goal: a retry takes its states from its filter, and needs version 0.5 for what a leader of 0.4 cannot read.
+    /// Goal: a retry takes its states from its filter.
     #[test]
     fn a_retry_is_a_redrive_with_states() {
         use State::{Cancelled, Dead, Delayed, Failed};
         let retry = |json: &str| {
             let json = String::from_utf8(redrive_of_tasks(json.as_bytes()).ok()?).ok()?;
-            let Request { plan, since, .. } = read(BulkKind::DeadRedrive, None, &json).ok()?;
-            Some((Vec::from_iter(plan.filter.states), since))
+            let Request { plan, .. } = read(BulkKind::DeadRedrive, None, &json).ok()?;
+            Some(Vec::from_iter(plan.filter.states))
         };
         for (json, expected) in [
-            ("", Some((vec![Failed, Dead], WIDE_FILTER_SINCE))),
-            (r#"{"savedState": "keep"}"#, Some((vec![Failed, Dead], V0_5))),
-            (r#"{"filter": {"state": ["CANCELLED", "DEAD"]}}"#, Some((vec![Dead, Cancelled], V0_5))),
-            (r#"{"filter": {"status": "PENDING"}}"#, Some((vec![Delayed], V0_5))),
+            ("", Some(vec![Failed, Dead])),
+            (r#"{"savedState": "keep"}"#, Some(vec![Failed, Dead])),
+            (r#"{"filter": {"state": ["CANCELLED", "DEAD"]}}"#, Some(vec![Dead, Cancelled])),
+            (r#"{"filter": {"status": "PENDING"}}"#, Some(vec![Delayed])),
             (r#"{"filter": {"state": ["READY", "DEAD"]}}"#, None),
             (r#"{"filter": {"state": "DEAD"}, "states": ["FAILED"]}"#, None),
             (r#"{"states": ["COMPLETED"]}"#, None),
@@ -453,25 +419,12 @@ mod tests {
         }
     }
 
-    /// Goal: an empty list selects nothing whichever release has stored the request, and whichever runs it.
-    #[test]
-    fn an_empty_list_selects_nothing_during_an_upgrade() {
-        let json = r#"{"Filter": {"ids": [], "created_before": "2100-01-01T00:00:00Z"}}"#;
-        let request = read(BulkKind::DeadRedrive, None, json).expect("it is valid");
-        assert_eq!(request.plan.filter.ids, Some(BTreeSet::new()));
-        let stored = request.to_store(json.as_bytes().into()).expect("it is valid");
-        let as_older_releases_read_it = String::from_utf8_lossy(&stored).replace(r#","ids":[]"#, "");
-        assert!(!as_older_releases_read_it.contains("ids"));
-        let older = read(BulkKind::DeadRedrive, None, &as_older_releases_read_it).expect("it is valid");
-        assert!(older.plan.filter.created.is_some_and(|range| range.is_empty()), "{as_older_releases_read_it}");
-    }
-
     /// Goal: a stored purge runs as it was accepted, also on a leader that does not know `all`.
     #[test]
     fn a_stored_purge_needs_no_field_all() {
         let json = r#"{"All": true, "confirm": "purge"}"#;
-        let request = read(BulkKind::DeadPurge, None, json).expect("it is valid");
-        assert_eq!(&*request.to_store(json.as_bytes().into()).expect("it is valid"), br#"{"confirm":"purge"}"#);
+        read(BulkKind::DeadPurge, None, json).expect("it is valid");
+        assert_eq!(&*to_store(json.as_bytes()).expect("it is valid"), br#"{"confirm":"purge"}"#);
     }
 
     #[test]

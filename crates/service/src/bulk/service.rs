@@ -13,18 +13,16 @@ use base::{Position, ShardId};
 use cluster::Freshness;
 use queue::Rejection;
 use queue::bulk::{BulkId, BulkKind, BulkState, Operation, operation_text};
-use queue::version::{V0_5, V0_6};
 use tokio::sync::Notify;
 
 use crate::bulk::parts::{Whole, operation_to_api, read_all};
-use crate::bulk::request::{Bounds, Request, with_defaults};
+use crate::bulk::request::{Bounds, Request, to_store};
 use crate::bulk::{cleanup, held};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
-use crate::tasks::warn_of_old_redrive;
 use crate::writing::{apply, refusal};
 use crate::{ids, lists, operations};
 
@@ -83,7 +81,7 @@ impl Bulk {
     }
 
     /// Checks a request, given as JSON. `command` is the queue to purge.
-    pub async fn check_start<'a>(
+    pub fn check_start<'a>(
         &self,
         caller: Caller<'_>,
         kind: BulkKind,
@@ -91,29 +89,12 @@ impl Bulk {
         json: &'a [u8],
     ) -> ApiResult<NewOperation<'a>> {
         let command = command.map(|command| self.bounds.names.check(command)).transpose()?;
-        // A stored redrive without these fields has the meaning of version 0.5, unless it is not checked.
-        let defaults = self.shards.defaults().await?;
-        let has_other_defaults = kind == BulkKind::DeadRedrive && defaults.force;
-        let writes_defaults = has_other_defaults && self.shards.node().behind(V0_6).is_none();
-        let json: Cow<'_, [u8]> = if writes_defaults { with_defaults(json, defaults)?.into() } else { json.into() };
-        let mut request = Request::read(kind, caller.tenant(), command, &json, &self.bounds)?;
-        request.plan.is_checked &= !has_other_defaults || request.since >= V0_5;
+        let request = Request::read(kind, caller.tenant(), command, json, &self.bounds)?;
         self.shards.check_running()?;
-        self.shards.versions().require(request.since.max(request.plan.filter.fingerprint_since()))?;
-        if let Some(member) = self.shards.node().behind(V0_5).filter(|_| request.since < V0_5) {
-            request.plan.is_checked = false;
-            if kind == BulkKind::DeadRedrive {
-                warn_of_old_redrive("filter", &member, caller.warnings);
-            }
-        }
-        let mut shards = self.shards.of_filter(&request.plan.filter);
         if let Some(name) = &request.empty_list {
             caller.warnings.add("filter", format!("{name:?} is an empty list, so the operation selects no task"));
-            // A redirect could lead the client to an older leader, which ignores the list.
-            shards.clear();
         }
-        let json = request.to_store(json)?;
-        Ok(NewOperation { shards, request, json })
+        Ok(NewOperation { shards: self.shards.of_filter(&request.plan.filter), request, json: to_store(json)? })
     }
 
     /// Starts an operation in all of its shards, or in none.
@@ -257,7 +238,7 @@ impl Bulk {
     /// Starts to cancel the tasks of a closed batch that are live, which only a forced redrive brings about.
     pub(crate) async fn cancel_detached(&self, caller: Caller<'_>, batch: &str) -> ApiResult<()> {
         let json = serde_json::json!({"filter": {"batchId": batch}}).to_string();
-        let new = self.check_start(caller, BulkKind::Cancel, None, json.as_bytes()).await?;
+        let new = self.check_start(caller, BulkKind::Cancel, None, json.as_bytes())?;
         if lists::oldest_match(&self.shards, &new.request.plan.filter).await?.is_some() {
             self.start(caller, new).await?;
         }

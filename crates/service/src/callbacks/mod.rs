@@ -9,7 +9,6 @@ use base::codec::{Malformed, Reader, Write};
 use base::{Position, ShardId};
 use cluster::Freshness;
 use queue::checkpoint::COMPLETED;
-use queue::version::{RESTART_SINCE, V0_6};
 use queue::webhooks::{CallbackId, CallbackOp, CallbacksOf, Resend, ending_of};
 use queue::{Rejection, State, TaskId, TaskKey};
 
@@ -102,7 +101,6 @@ impl Callbacks {
         ];
         conditions.into_iter().try_for_each(|(name, value)| value.map_or(Ok(()), |value| filter.add(name, value)))?;
         self.shards.check_running()?;
-        self.shards.versions().require(RESTART_SINCE)?;
         let mut of = CallbacksOf { limit: RESTARTS_PER_ENTRY, ..filter.of(caller) };
         let mut counts = Redelivered::default();
         for shard in self.shards.all() {
@@ -143,7 +141,7 @@ impl Callbacks {
         let of = CallbacksOf { from, limit: ENDINGS_MAX, ..CallbackFilter::default().of(caller) };
         let (_, page) = self.shards.read(id.shard, queries::callbacks(of), Freshness::Linearizable).await?;
         let found = page.found.iter().rfind(|kept| kept.task == id && ending.is_none_or(|own| own == kept.ending));
-        let Some(kept) = found.filter(|_| page.has_adopted) else { return Ok(None) };
+        let Some(kept) = found else { return Ok(None) };
         let restart = operations::callback(CallbackOp::Restart(kept.id()));
         let (position, outcome) = self.shards.submit(id.shard, &restart).await?;
         Ok(outcome
@@ -151,12 +149,9 @@ impl Callbacks {
             .map(|()| (position, Callback { state: PENDING, tries: 0, error: String::new(), ..shown(kept) })))
     }
 
-    /// Returns the slice of a completed task, unless a member is too old for an operation that names it.
-    async fn slice_of(&self, id: TaskId) -> ApiResult<Option<u32>> {
+    /// Returns the slice of a completed task.
+    async fn slice_of(&self, id: TaskId) -> ApiResult<u32> {
         let node = self.shards.node();
-        if node.older(V0_6).is_some() {
-            return Ok(None);
-        }
         let find =
             async || node.find_row(id.shard, &[COMPLETED], id.key.0 as i64).await.map_err(|why| rows_unavailable(&why));
         let found = match find().await? {
@@ -164,7 +159,7 @@ impl Callbacks {
             None => return Err(Box::new(Problem::new(Code::TooStale, "this node has not saved the task yet"))),
             found => found,
         };
-        found.map(|(_, row)| Some(row.slice)).ok_or_else(|| task_not_found(LegacyErrorText::Tasks))
+        found.map(|(_, row)| row.slice).ok_or_else(|| task_not_found(LegacyErrorText::Tasks))
     }
 
     /// Sends the result of an ended task to its webhook again.
@@ -187,7 +182,7 @@ impl Callbacks {
         if let Some(restarted) = self.restart_one(caller, id, Some(ending)).await? {
             return Ok(restarted);
         }
-        let slice = if task.state == State::Completed { self.slice_of(id).await? } else { None };
+        let slice = if task.state == State::Completed { Some(self.slice_of(id).await?) } else { None };
         let resend = Resend {
             tenant: &task.tenant,
             command: &task.command,

@@ -254,7 +254,7 @@ impl Claiming {
         on_several.await
     }
 
-    /// Divides a claim among the shards of its queues, in a form that all members can apply.
+    /// Divides a claim among the shards of its queues.
     fn divide<'a>(
         &self,
         claimant: Claimant<'a>,
@@ -273,7 +273,6 @@ impl Claiming {
             lease: claim.lease,
             bytes_max: bytes_max.map(|bytes| bytes as u64),
         };
-        let template = self.shards.versions().fit(template, &Warnings::default());
         let mut division = Division { plan: Plan::with_capacity(1), ..Division::default() };
         if claim.commands.is_empty() {
             division.plan.extend(self.shards.all().map(|shard| (shard, template.clone())));

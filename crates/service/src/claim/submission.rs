@@ -52,10 +52,7 @@ pub(super) async fn wait_for_tasks(shards: &Shards, plan: &Plan<'_>, wait: Milli
     let begun = shards.monotonic();
     let left = || Millis(wait.0.saturating_sub((shards.monotonic() - begun).0));
     // Boxed, because few claims need several shards.
-    match Box::pin(wait_with_probes(shards, plan, left)).await {
-        Err(Unavailable::Upgrading) => Box::pin(wait_with_claims(shards, plan, left())).await,
-        claimed => claimed,
-    }
+    Box::pin(wait_with_probes(shards, plan, left)).await
 }
 
 /// Lets a probe wait in each shard, and claims where one has found a task. If that task remains, its shard wakes the
@@ -83,20 +80,6 @@ async fn wait_with_probes(shards: &Shards, plan: &Plan<'_>, left: impl Fn() -> M
         }
     }
     Ok(nothing)
-}
-
-/// Lets the claim itself wait in each shard, while a member is too old for probes. If several serve it at once, the
-/// surplus returns to its queues, because its response is not delivered.
-async fn wait_with_claims(shards: &Shards, plan: &Plan<'_>, wait: Millis) -> Result<Claimed, Unavailable> {
-    let mut claims = FuturesUnordered::new();
-    plan.iter().for_each(|(shard, claim)| claims.push(claim_on(shards, *shard, claim, Some(wait))));
-    let mut claimed = Claimed::default();
-    while claimed.1.is_empty()
-        && let Some(next) = claims.next().await
-    {
-        claimed = next?;
-    }
-    Ok(claimed)
 }
 
 /// Claims in one shard.

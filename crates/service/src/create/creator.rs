@@ -135,7 +135,7 @@ impl TaskCreator {
     /// Converts a task to an operation that all members can apply.
     ///
     /// # Errors
-    /// The task is invalid, or needs a later version than a member has.
+    /// The task is invalid.
     pub fn check<'a>(&self, caller: Caller<'a>, task: NewTask<'a>, trace: &TraceContext) -> ApiResult<Create<'a>> {
         self.check_at(self.shards.now(), caller, task, trace)
     }
@@ -143,7 +143,7 @@ impl TaskCreator {
     /// The same as [`TaskCreator::check`], for many tasks that arrived at `now`.
     ///
     /// # Errors
-    /// The task is invalid, or needs a later version than a member has.
+    /// The task is invalid.
     pub fn check_at<'a>(
         &self,
         now: ScheduleTime,
@@ -151,23 +151,21 @@ impl TaskCreator {
         task: NewTask<'a>,
         trace: &TraceContext,
     ) -> ApiResult<Create<'a>> {
-        let (create, key) = task.check(caller, &self.limits, now)?;
+        let (mut create, key) = task.check(caller, &self.limits, now)?;
         self.webhooks().check(create.webhook)?;
-        let mut create = self.shards.versions().fit(create, caller.warnings);
         if let Some(text) = key {
-            create = match self.shards.versions().fit(create.parse_session_key(text), caller.warnings) {
+            create = match create.parse_session_key(text) {
                 Some(key) => create.in_session(key),
                 None => create.keyed(text),
             };
         }
-        self.shards.versions().require(create.since())?;
         Ok(trace.add_to(create))
     }
 
     /// Converts a task to the operation that adds it as the retry or dead letter `body`.
     ///
     /// # Errors
-    /// The task is invalid, also for a dead letter, or a member is older than 0.6.
+    /// The task is invalid, also for a dead letter.
     pub fn check_imported<'a>(
         &self,
         caller: Caller<'a>,
@@ -178,9 +176,7 @@ impl TaskCreator {
         let now = self.shards.now();
         // A redrive would remove such an expiry too.
         task.options.expires_at.take_if(|time| body.dead == Some(true) && time.parse().is_some_and(|time| time <= now));
-        let create = with_last_attempt(self.check_at(now, caller, task, trace)?, body, self.error_bytes_max)?;
-        self.shards.versions().require(create.since())?;
-        Ok(create)
+        with_last_attempt(self.check_at(now, caller, task, trace)?, body, self.error_bytes_max)
     }
 
     /// Creates a task, or returns the first task of its idempotency key.
@@ -247,7 +243,7 @@ impl TaskCreator {
     /// payloads have the same JSON value. Otherwise returns `None`.
     ///
     /// The log binds a key to a digest of the payload's bytes. That digest cannot change its meaning, because
-    /// checkpoints store it and members of older versions compute it too. So this function compares the values, and
+    /// checkpoints store it and old logs depend on it. So this function compares the values, and
     /// submits the bytes to which the key is bound.
     async fn repeat_as_first(
         &self,

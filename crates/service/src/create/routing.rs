@@ -8,7 +8,6 @@ use base::ShardId;
 use cluster::Operations;
 use queue::op::Create;
 use queue::spread::{Spread, Way, way_of};
-use queue::version::V0_5;
 use queue::{Op, Rejection, codec};
 use tokio::time::{Instant, timeout_at};
 
@@ -115,7 +114,7 @@ impl Router {
 
     /// Returns whether tasks must follow an operation that spreads their queue if it is new.
     pub(super) fn tries_to_spread(&self, route: &Route) -> bool {
-        self.spreads_new && route.queue.is_none() && self.shards.node().behind(V0_5).is_none()
+        self.spreads_new && route.queue.is_none()
     }
 
     pub(super) fn add(&self, tasks: &mut Creations, create: Create<'_>) {

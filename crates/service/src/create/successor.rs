@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use cluster::Freshness;
 use queue::op::Create;
-use queue::version::V0_6;
 
 use crate::caller::Caller;
 use crate::queries;
@@ -26,9 +25,6 @@ impl Succession {
             caller.warnings.add(SUCCESSOR_HEADER, "it must be the id of a task, a space, and the task's lease token");
             return Succession(false);
         };
-        if shards.node().behind(V0_6).is_some() {
-            return Succession(false);
-        }
         // This node has usually applied the claim.
         for freshness in [Freshness::STALE, Freshness::Linearizable] {
             let question =

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use api::{ApiResult, Code, Problem};
 use base::ShardId;
 use config::settings::is_webhook;
+use futures_util::future::{FutureExt, OptionFuture};
+use queue::Edition;
 use queue::webhooks::CallbackOp;
 
 use crate::multi_submit::MultiSubmit;
 use crate::operations;
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
-use crate::warnings::Warnings;
 use crate::webhooks::Webhooks;
 
 /// Admits the webhooks of tasks.
@@ -37,22 +38,15 @@ impl WebhookGate {
         Ok(())
     }
 
-    /// Lets a shard record callbacks, if it does not yet. The call itself queues the operation, ahead of those that the
-    /// caller submits next.
+    /// Lets a shard record callbacks, which a leader of 0.6 leaves to the first webhook. The call itself queues the
+    /// operation, ahead of those that the caller submits next.
     pub fn prepare(&self, shard: ShardId) -> impl Future<Output = ()> + use<> {
-        let begun = (!self.webhooks.has_begun(shard)).then(|| {
-            let begin = operations::callback(self.shards.versions().fit(CallbackOp::Adopt, &Warnings::default()));
+        let submitted = (!self.shards.has_adopted(shard, Edition::V7)).then(|| {
             let mut operations = MultiSubmit::default();
-            operations.push(shard, &begin);
-            (operations.submit(&self.shards), self.webhooks.clone())
+            operations.push(shard, &operations::callback(CallbackOp::Adopt));
+            operations.submit(&self.shards)
         });
-        async move {
-            if let Some((submitted, webhooks)) = begun
-                && submitted.await.is_ok()
-            {
-                webhooks.begun(shard);
-            }
-        }
+        OptionFuture::from(submitted).map(drop)
     }
 }
 

@@ -2,9 +2,8 @@
 
 use api::ApiResult;
 use api::v1::resources::{DeadGroup, DeadGroups, ErrorVariant};
-use queue::groups::{Group, Grouping, Variant, Variants};
+use queue::groups::{Group, Grouping, Variant};
 use queue::listing::Reached;
-use queue::version::{V0_4, V0_5, V0_6};
 
 use crate::caller::Caller;
 use crate::filter::FilterBuilder;
@@ -28,16 +27,7 @@ impl Lists {
         let limit = limit.min(GROUPS_MAX);
         let filter = conditions.visible_to(caller)?.finish_failed()?;
         let reading = options.reading(&self.shards, Consistency::Stale)?;
-        // Any member can receive the fingerprints of the response in a filter.
-        let mut grouping = match self.shards.node().behind(V0_5) {
-            Some(member) => {
-                let detail = format!("the groups ignore stacks and status codes, because {member}");
-                caller.warnings.add("fingerprint", detail);
-                Grouping::for_version(filter.clone(), V0_4)
-            }
-            None if self.shards.node().behind(V0_6).is_some() => Grouping::for_version(filter.clone(), V0_5),
-            None => Grouping::new(filter.clone()),
-        };
+        let mut grouping = Grouping::new(filter.clone());
         let found = scan(&self.shards, &reading, &filter, move |rows, time| {
             let is_out_of_time = grouping.read(rows, &|| time.is_left())? == Reached::OutOfTime;
             if is_out_of_time && !time.is_last() {
@@ -59,7 +49,7 @@ impl Lists {
 }
 
 fn group_to_api((fingerprint, group): &(u64, Group)) -> DeadGroup {
-    let variants = group.variants.as_ref();
+    let variants = &group.variants;
     DeadGroup {
         fingerprint: format!("{fingerprint:016x}"),
         tenant_id: group.tenant.to_string(),
@@ -67,10 +57,10 @@ fn group_to_api((fingerprint, group): &(u64, Group)) -> DeadGroup {
         error: group.error.to_string(),
         error_type: group.error_type.to_string(),
         error_summary: wire::error_summary(&group.error_type, &group.error),
-        title: variants.map(|variants| variants.title(&group.error_type)).unwrap_or_default(),
-        location: variants.map(|variants| variants.location.clone()).unwrap_or_default(),
-        variants: variants.into_iter().flat_map(Variants::most_frequent).map(variant_to_api).collect(),
-        other_count: variants.map(|variants| variants.other_count).filter(|count| *count > 0),
+        title: variants.title(&group.error_type),
+        location: variants.location.clone(),
+        variants: variants.most_frequent().into_iter().map(variant_to_api).collect(),
+        other_count: Some(variants.other_count).filter(|count| *count > 0),
         count: group.count,
         first_at: wire::time(group.first_at),
         last_at: wire::time(group.last_at),

@@ -229,6 +229,6 @@ impl Policies {
             let rule = "maxRunSeconds or queue.lease limits it; set lease.minSeconds or lease.maxSeconds";
             caller.warnings.changed_length("lease.defaultSeconds", requested, length, rule);
         }
-        Ok(Arc::new(self.shards.versions().fit(policy, caller.warnings)))
+        Ok(Arc::new(policy))
     }
 }

@@ -131,9 +131,6 @@ impl ReportChecks {
         proposal: ApiResult<Proposal<'a, T>>,
         error_text: LegacyErrorText,
     ) -> Report<'a, T> {
-        // An operation that a member cannot apply would prevent the reports that are submitted with it.
-        let proposal =
-            proposal.and_then(|proposal| self.shards.versions().require(proposal.since()).map(|()| proposal));
         let credential = proposal.is_err().then(|| lease.owned_credential());
         let subject = Subject { credential, ..Subject::of(lease, error_text) };
         Report { proposal, subject, artifacts: Vec::new(), result: None, details: KeptDetails::default() }
@@ -155,7 +152,7 @@ impl ReportChecks {
             warnings,
         );
         let end = End::Retry { delay, failure: details.failure(&reason) };
-        Ok(operations::end_attempt(lease, self.shards.versions().fit(end, warnings)).into_owned())
+        Ok(operations::end_attempt(lease, end).into_owned())
     }
 
     fn retry_delay(&self, delay: Option<Seconds>) -> ApiResult<RetryDelay> {
@@ -214,10 +211,7 @@ impl ReportChecks {
         let (error, details) =
             KeptDetails::of_failure(&self.shards, held.tenant, ("error", error), details, Demand::EndsTask, warnings);
         let end = End::Fail { result, failure: details.failure(&error), artifacts: logged.collect() };
-        let end = self.shards.versions().fit(end, warnings);
-        let has_details = end.failure().is_some_and(|failure| failure.details.is_some());
         let proposal = operations::end_attempt(held, end).into_owned();
-        let details = if has_details { details } else { KeptDetails::default() };
         Ok(ValidResult { proposal, result, artifacts, details })
     }
 

@@ -17,7 +17,6 @@ use sha2::{Digest, Sha256};
 
 use crate::caller::Caller;
 use crate::checks::no_unknown_field;
-use crate::defaults::Defaults;
 use crate::error::{MapField, invalid_body};
 use crate::operations::{self, Proposal};
 use crate::schedules::origin::{depends_on_stored, rule_to_store};
@@ -41,9 +40,9 @@ impl Schedules {
             let detail = "the name of an owner has 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', ':' and '-'";
             return Err(invalid("owner", detail));
         }
-        let (mut fields, defaults) = (Vec::new(), self.shards.defaults().await?);
+        let mut fields = Vec::new();
         for (place, item) in items(body)?.iter().enumerate() {
-            fields.push(of_item(caller, place, || self.read_item(caller, item, defaults))?);
+            fields.push(of_item(caller, place, || self.read_item(caller, item))?);
         }
         let mut list = Vec::new();
         for (place, (of, fields)) in fields.iter().enumerate() {
@@ -52,7 +51,6 @@ impl Schedules {
         }
         let declare = Declare { tenant: caller.tenant(), owner, list: digest_of_list(&list)? };
         self.shards.check_running()?;
-        self.shards.versions().require(operations::declare(declare).since())?;
         let in_effect = self.declare_list(caller, declare, &list).await?;
         Ok(ScheduleDeclaration { owner: owner.into(), in_effect, renew_after_seconds: RENEW_AFTER.0 / 1_000 })
     }
@@ -61,14 +59,13 @@ impl Schedules {
         &self,
         caller: Caller<'a>,
         item: &'a DeclaredSchedule<'a>,
-        defaults: Defaults,
     ) -> ApiResult<(ScheduleRef<'a>, ScheduleFields<'a>)> {
         item.mistakes().iter().try_for_each(|mistake| dialect::check(caller.dialect, mistake, caller.warnings))?;
         no_unknown_field(item.unknown.as_deref())?;
         let command =
             item.command.as_deref().ok_or_else(|| invalid_body("command is required").map_field("command"))?;
         let of = self.named(caller, command, item.name.as_deref().unwrap_or_default())?;
-        Ok((of, request::read(caller, of.name.command, &item.body(), defaults)?))
+        Ok((of, request::read(caller, of.name.command, &item.body())?))
     }
 
     /// Returns whether the list is in effect.
@@ -143,7 +140,7 @@ impl Schedules {
         for (_, set) in &part.schedules {
             let of = self.named(caller, set.task.command, set.name)?;
             let found = if depends_on_stored(set) { self.find(of, Freshness::Linearizable).await?.1 } else { None };
-            rules.push(rule_to_store(&self.shards, set, found.as_ref().map(|(stored, _)| stored), caller.warnings)?);
+            rules.push(rule_to_store(&self.shards, set, found.as_ref().map(|(stored, _)| stored), caller.warnings));
         }
         Ok(rules)
     }

@@ -4,11 +4,9 @@ use api::json::{Object, Seconds, Text};
 use api::v1::{CreateBody, ScheduleBody};
 use api::{ApiResult, Code, Problem};
 use queue::schedules::{Missed, TASK_BYTES_MAX};
-use queue::version::Version;
 
 use crate::caller::Caller;
 use crate::create::check_outside_batch;
-use crate::defaults::Defaults;
 use crate::dialect;
 use crate::error::{MapField, invalid_body};
 use crate::schedules::cron::{self, Stated};
@@ -20,8 +18,6 @@ use crate::warnings::Warnings;
 pub struct ScheduleFields<'a> {
     /// The rule as the state machine stores it.
     pub(super) rule: String,
-    /// The first version that can read it.
-    pub(super) since: Version,
     pub(super) missed: Missed,
     pub(super) starts_batch: bool,
     /// The task as the client has written it.
@@ -29,13 +25,8 @@ pub struct ScheduleFields<'a> {
     pub(super) task: CreateBody<'a>,
 }
 
-pub(super) fn read<'a>(
-    caller: Caller<'_>,
-    command: &'a str,
-    body: &ScheduleBody<'a>,
-    defaults: Defaults,
-) -> ApiResult<ScheduleFields<'a>> {
-    let rule = read_rule(body, defaults, caller.warnings)?;
+pub(super) fn read<'a>(caller: Caller<'_>, command: &'a str, body: &ScheduleBody<'a>) -> ApiResult<ScheduleFields<'a>> {
+    let rule = read_rule(body, caller.warnings)?;
     rule.parse()?;
     let missed = Missed::from_name(body.missed.as_deref().unwrap_or(Missed::Once.name()));
     let missed = missed.ok_or_else(|| invalid("missed", "missed must be once, all or skip"))?;
@@ -48,12 +39,17 @@ pub(super) fn read<'a>(
     }
     task.command = Some(Text(command.into()));
     let starts_batch = body.batch.unwrap_or(false);
-    Ok(ScheduleFields { rule: rule.encode(), since: rule.since(), missed, starts_batch, json, task })
+    Ok(ScheduleFields { rule: rule.encode(), missed, starts_batch, json, task })
 }
 
-fn read_rule(body: &ScheduleBody<'_>, defaults: Defaults, warnings: &Warnings) -> ApiResult<RuleText> {
+fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText> {
     if body.cron.is_some() && body.interval.is_some() {
         return Err(invalid("cron", "set either cron or intervalSeconds"));
+    }
+    if body.counts_from_start == Some(false) && body.interval.is_some() && body.start_at.is_some() {
+        let detail = "an interval always counts from startAt; remove countsFromStart, and for the same runs as before \
+                      give a startAt that is a multiple of the interval since 1970";
+        return Err(invalid("countsFromStart", detail));
     }
     let stated = body.cron.as_deref().map(|text| cron::read(text, warnings)).transpose()?;
     let Stated { cron, interval, time_zone } = stated.unwrap_or_default();
@@ -77,10 +73,9 @@ fn read_rule(body: &ScheduleBody<'_>, defaults: Defaults, warnings: &Warnings) -
             Some("skip") => true,
             Some(_) => return Err(invalid("overlap", "overlap must be allow or skip")),
         },
-        counts_from_start: body.counts_from_start.unwrap_or(defaults.counts_from_start),
-        asks_for_start: body.counts_from_start,
+        counts_from_start: false,
     };
-    Ok(RuleText { counts_from_start: rule.counts_from_start && rule.starts_between_multiples(), ..rule })
+    Ok(RuleText { counts_from_start: rule.starts_between_multiples(), ..rule })
 }
 
 fn parse_task<'a>(caller: Caller<'_>, json: &'a str) -> ApiResult<CreateBody<'a>> {

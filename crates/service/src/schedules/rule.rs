@@ -9,7 +9,6 @@ use croner::Cron;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use queue::schedules::{Every, Slots, Timetable};
-use queue::version::{ALWAYS, TIMETABLE_SINCE, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::schedules::cron;
@@ -43,12 +42,9 @@ pub(crate) struct RuleText {
     /// See [`Timetable::skips_overlap`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) skips_overlap: bool,
-    /// Whether the interval counts from the start and not from the Unix epoch. Set only if that changes the slots.
+    /// Set if the start is not a multiple of the interval. Otherwise the rule [counts from 1970](RuleText::decode).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) counts_from_start: bool,
-    /// The field `countsFromStart` of a request. No stored rule has it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) asks_for_start: Option<bool>,
 }
 
 /// The slots of a cron expression or an interval.
@@ -66,19 +62,13 @@ enum When {
 }
 
 impl RuleText {
-    /// Returns the first version that can read the rule in its oldest form, which counts from the Unix epoch.
-    pub(crate) fn since(&self) -> Version {
-        let RuleText {
-            cron: _,
-            interval_ms: _,
-            time_zone: _,
-            start_ms,
-            end_ms,
-            skips_overlap,
-            counts_from_start: _,
-            asks_for_start: _,
-        } = self;
-        if start_ms.is_some() || end_ms.is_some() || *skips_overlap { TIMETABLE_SINCE } else { ALWAYS }
+    /// Reads a stored rule. One that counts from 1970 gets its first run as its start, which gives the same slots.
+    pub(super) fn decode(text: &str) -> Option<RuleText> {
+        let mut rule: RuleText = serde_json::from_str(text).ok()?;
+        if let (Some(start), Some(interval), false) = (&mut rule.start_ms, rule.interval_ms, rule.counts_from_start) {
+            *start = start.checked_next_multiple_of(interval)?;
+        }
+        Some(rule)
     }
 
     /// Returns whether the rule has an interval, and a start that is not one of its multiples.
@@ -100,7 +90,7 @@ impl RuleText {
             invalid("timeZone", format!("unknown time zone {name:?}; use a name such as Europe/Berlin or UTC"))
         };
         let zone = TimeZone::get(&self.time_zone).map_err(unknown)?;
-        let origin = ScheduleTime(self.start_ms.filter(|_| self.counts_from_start).unwrap_or(0));
+        let origin = ScheduleTime(self.start_ms.unwrap_or(0));
         let when = match (&self.cron, self.interval_ms) {
             (Some(text), None) => When::Cron(Box::new(cron::parse(text)?)),
             (None, Some(ms)) if (INTERVAL.0..=INTERVAL.1).contains(&Millis(ms)) => {
@@ -135,7 +125,7 @@ impl Rule {
     /// Parses the rule of a stored schedule. A member with another version may have accepted one that this version
     /// cannot read.
     pub fn stored(text: &str) -> Option<Timetable<Rule>> {
-        serde_json::from_str::<RuleText>(text).ok()?.parse().ok()
+        RuleText::decode(text)?.parse().ok()
     }
 
     /// Returns a time in the time zone of the rule, with its offset.
@@ -253,7 +243,7 @@ mod tests {
         );
     }
 
-    /// Goal: "every second Monday" can be set, and a rule of version 0.4 keeps its slots.
+    /// Goal: "every second Monday" can be set, and a stored rule that counts from 1970 keeps its slots.
     #[test]
     fn an_interval_counts_from_its_start() {
         let [start, second] = ["2027-02-01T09:00:00Z", "2027-02-15T09:00:00Z"].map(time_of);
@@ -311,7 +301,7 @@ mod tests {
             (rule(&"1,".repeat(200), "UTC"), "cron"),
             (rule("0 0 * * *", "Europe/Atlantis"), "timeZone"),
             (rule("0 0 * * *", ""), "timeZone"),
-            (RuleText { start_ms: Some(60_001), end_ms: Some(119_999), ..every(60_000) }, "endAt"),
+            (RuleText { start_ms: Some(60_001), end_ms: Some(60_000), ..every(60_000) }, "endAt"),
             (every(999), "intervalSeconds"),
             (every(u64::MAX), "intervalSeconds"),
             (RuleText { interval_ms: Some(1_000), ..rule("0 0 * * *", "UTC") }, "cron"),

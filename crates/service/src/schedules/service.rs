@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::v1::ScheduleBody;
 use api::v1::resources::{Schedule, SchedulePage};
-use api::{ApiResult, Code, Problem};
+use api::{ApiResult, Problem};
 use base::codec::{Malformed, Reader, Write};
 use base::{Position, ShardId};
 use cluster::Freshness;
@@ -91,13 +91,13 @@ impl Schedules {
     }
 
     /// Reads the fields of a new schedule.
-    pub async fn fields<'a>(
+    pub fn fields<'a>(
         &self,
         caller: Caller<'_>,
         of: ScheduleRef<'a>,
         body: &ScheduleBody<'a>,
     ) -> ApiResult<ScheduleFields<'a>> {
-        request::read(caller, of.name.command, body, self.shards.defaults().await?)
+        request::read(caller, of.name.command, body)
     }
 
     /// Checks the task of a new schedule.
@@ -112,11 +112,8 @@ impl Schedules {
             .map_err(|problem| problem.map_field("task"))?;
         if fields.starts_batch {
             Arc::make_mut(task.options.get_or_insert_default()).starts_batch = true;
-            self.shards.versions().require(task.since())?;
         }
-        let ScheduleFields { rule, since, missed, json, .. } = fields;
-        // The operation itself does not show what its rule needs.
-        self.shards.versions().require(*since)?;
+        let ScheduleFields { rule, missed, json, .. } = fields;
         Ok(NewSchedule(SetSchedule { name: of.name.name, rule, missed: *missed, request: json, task }))
     }
 
@@ -134,15 +131,9 @@ impl Schedules {
         self.check_policy(caller, of.shard, &set.task).await?;
         let (_, known) = self.find(of, Freshness::Linearizable).await?;
         warn_of_owner(known.as_ref(), "change", caller.warnings);
-        let rule = rule_to_store(&self.shards, &set, known.as_ref().map(|(stored, _)| stored), caller.warnings)?;
+        let rule = rule_to_store(&self.shards, &set, known.as_ref().map(|(stored, _)| stored), caller.warnings);
         let set = SetSchedule { rule: &rule, ..set };
-        // Every version applies the first form, so a cluster with few schedules can still go back to an older one.
-        let (position, schedule) = match self.change(of, ScheduleOp::Set(Box::new(set.clone()))).await {
-            Err(problem) if problem.code == Code::TooManySchedules => {
-                self.change(of, ScheduleOp::SetAmongMany(Box::new(set))).await?
-            }
-            changed => changed?,
-        };
+        let (position, schedule) = self.change(of, ScheduleOp::SetAmongMany(Box::new(set))).await?;
         Ok((position, StoredSchedule { schedule, is_new: known.is_none() }))
     }
 

@@ -15,7 +15,7 @@ const NEXT_RUNS: usize = 5;
 
 /// `blocked` is the reason why the task of the schedule would be refused now.
 pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> Schedule {
-    let text: RuleText = serde_json::from_str(&schedule.rule).unwrap_or_default();
+    let text = RuleText::decode(&schedule.rule).unwrap_or_default();
     // A member with another version may have accepted a rule that this one cannot read.
     let rule = text.parse().ok();
     let blocked = if rule.is_some() { blocked.filter(|_| schedule.next != Next::Ended) } else { Some(unreadable()) };

@@ -14,7 +14,6 @@ use queue::idempotency::without_space;
 use queue::op::{Amend, Edit, Redrive};
 use queue::options::TaskMetadata;
 use queue::policy::ATTEMPTS_MAX;
-use queue::version::{V0_5, V0_6};
 use queue::{Payload, Rejection, State, TaskId, TaskView, record};
 
 use crate::admission::Refusal;
@@ -35,8 +34,6 @@ const RECORD_TRIES: u32 = 3;
 
 const STEPS_CLEARED: &str =
     "the saved steps were cleared and will run again, because the payload has changed and savedState is not keep";
-const STEPS_KEPT: &str =
-    "the task keeps the saved steps of its former payload, which will not run again; savedState clear removes them";
 const DETACHED: &str = "the task runs, but its batch does not count it, because the batch is cancelled or has \
                         continued without it; to stop it, cancel the task, or the batch again";
 const CHILDREN_DISCARDED: &str = "any children that the task has added are discarded before it runs again, because \
@@ -84,8 +81,7 @@ impl Tasks {
         let payload = body.payload.map(|payload| checks::payload(payload.get(), limits)).transpose()?;
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
         let priority = body.priority.map(|Int(priority)| checks::nearest_priority(priority, caller.warnings));
-        let defaults = self.shards.defaults().await?;
-        let force = body.force.unwrap_or(defaults.force);
+        let force = body.force.unwrap_or(false);
         for _ in 0..RECORD_TRIES {
             let (_, mut task) = self.current(caller, id).await?;
             if !has_ended(task.state) {
@@ -96,19 +92,11 @@ impl Tasks {
             }
             self.shards.check_running()?;
             self.admit_payload(&task, payload).await?;
-            let older_member = self.shards.node().behind(V0_5);
-            let bar = match &older_member {
-                None => self.check_batch(&task, force).await?,
-                Some(member) if task.options.as_deref().is_some_and(has_redrive_rules) => {
-                    warn_of_old_redrive("id", member, caller.warnings);
-                    None
-                }
-                Some(_) => None,
-            };
+            let bar = self.check_batch(&task, force).await?;
             if bar.is_some() {
                 TaskMetadata::detach(&mut Arc::make_mut(&mut task).options);
             }
-            let saved = SavedChange::of(&task, payload, clears, defaults.saved_state);
+            let saved = SavedChange::of(&task, payload, clears);
             let redrive = Redrive {
                 tenant: caller.tenant(),
                 task: id.key,
@@ -118,8 +106,7 @@ impl Tasks {
                 delay,
                 priority,
             };
-            let is_plain = force || older_member.is_some();
-            let op = if is_plain { operations::redrive(redrive) } else { operations::readmit(redrive) };
+            let op = if force { operations::redrive(redrive) } else { operations::readmit(redrive) };
             match self.shards.submit(id.shard, &op).await? {
                 (position, Ok(task)) => {
                     saved.warn(caller.warnings);
@@ -140,19 +127,10 @@ impl Tasks {
     /// Refuses a task whose batch does not allow its redrive. With `force`, returns the reason instead.
     async fn check_batch(&self, task: &TaskView, force: bool) -> ApiResult<Option<RedriveBar>> {
         match redrive_bars(&self.shards, std::slice::from_ref(task)).await?.remove(&task.id) {
-            Some(bar) if force => self.shards.versions().require(V0_6).map(|()| Some(bar)),
+            Some(bar) if force => Ok(Some(bar)),
             Some(bar) => Err(Box::new(Problem::new(Code::BatchSealed, bar.reason()))),
             None => Ok(None),
         }
-    }
-
-    async fn saved_change(
-        &self,
-        task: &TaskView,
-        payload: Option<&[u8]>,
-        asked: Option<bool>,
-    ) -> ApiResult<SavedChange> {
-        Ok(SavedChange::of(task, payload, asked, self.shards.defaults().await?.saved_state))
     }
 
     /// Edits a task that is not leased, or a dead task before its redrive.
@@ -171,23 +149,13 @@ impl Tasks {
         self.shards.check_running()?;
         // The shard cannot compare payloads: the former one may be only in the checkpoint.
         let saved = match (clears, edit.payload) {
-            (None | Some(true), Some(_)) => {
-                self.saved_change(&self.current(caller, id).await?.1, edit.payload, clears).await?
-            }
+            (None | Some(true), Some(_)) => SavedChange::of(&self.current(caller, id).await?.1, edit.payload, clears),
             _ => SavedChange { clears: clears == Some(true), is_unasked: false, of_children: None },
         };
-        let older_member = self.shards.node().behind(V0_5).filter(|_| clears.is_none());
-        let rewrites = saved.clears && older_member.is_none();
-        let op = if rewrites { operations::rewrite(edit.clone()) } else { operations::edit(edit.clone()) };
+        let op = if saved.clears { operations::rewrite(edit.clone()) } else { operations::edit(edit.clone()) };
         match self.shards.submit(id.shard, &op).await? {
             (position, Ok(task)) => {
-                match older_member.filter(|_| saved.is_unasked && saved.clears) {
-                    Some(member) => caller.warnings.add(
-                        "savedState",
-                        format!("the task keeps the saved steps of its former payload, because {member}"),
-                    ),
-                    None => saved.warn(caller.warnings),
-                }
+                saved.warn(caller.warnings);
                 keep_payload(&self.shards, &task, edit.payload, caller.warnings).await;
                 if let Some(requested) = edit.max_attempts {
                     let rule = "a waiting task has at least one more attempt";
@@ -246,7 +214,7 @@ impl Tasks {
                 ));
             }
             self.admit_payload(&task, edit.payload).await?;
-            let saved = self.saved_change(&task, edit.payload, clears).await?;
+            let saved = SavedChange::of(&task, edit.payload, clears);
             let record = &changed_record(&task, edit.payload, edit.max_attempts, saved);
             let amend =
                 Amend { tenant: edit.tenant, task: id.key, ended_at: task.ended_at.unwrap_or_default(), record };
@@ -316,12 +284,12 @@ struct SavedChange {
 }
 
 impl SavedChange {
-    /// Unless the request has `asked` to keep or clear it, `default` applies to the state if the payload changes.
-    fn of(task: &TaskView, payload: Option<&[u8]>, asked: Option<bool>, default: SavedStateChoice) -> SavedChange {
+    /// Unless the request has `asked` to keep or clear it, a changed payload clears the state.
+    fn of(task: &TaskView, payload: Option<&[u8]>, asked: Option<bool>) -> SavedChange {
         let is_same =
             |new: &[u8]| matches!(&task.payload, Payload::Resident(old) if without_space(old) == without_space(new));
         let is_new = !payload.is_none_or(is_same);
-        let clears = asked.unwrap_or(is_new && default == SavedStateChoice::Clear);
+        let clears = asked.unwrap_or(is_new);
         let has_values = task.options.as_ref().is_some_and(|options| !options.saved.is_empty());
         let part = task.options.as_ref().and_then(|options| options.batch.as_ref());
         let of_children = match part.filter(|_| clears && payload.is_some()) {
@@ -334,24 +302,12 @@ impl SavedChange {
 
     fn warn(self, warnings: &Warnings) {
         if self.is_unasked {
-            warnings.add("savedState", if self.clears { STEPS_CLEARED } else { STEPS_KEPT });
+            warnings.add("savedState", STEPS_CLEARED);
         }
         if let Some(detail) = self.of_children {
             warnings.add("payload", detail);
         }
     }
-}
-
-/// Returns whether a task has an option that the redrive of version 0.4 ignores.
-fn has_redrive_rules(options: &TaskMetadata) -> bool {
-    options.idempotency_mode.is_some() || options.ordering_key.is_some() || options.batch.is_some()
-}
-
-/// Warns that a redrive has the effect of version 0.4, because of `member`.
-pub(crate) fn warn_of_old_redrive(field: &'static str, member: &str, warnings: &Warnings) {
-    let ignored = "unique keys, the order of tasks and the cancellation of batches";
-    let kept = "does not repeat what followed from the failure in a batch";
-    warnings.add(field, format!("the redrive ignores {ignored}, and {kept}, because {member}"));
 }
 
 fn key_taken(holder: TaskId) -> Box<Problem> {

@@ -6,6 +6,6 @@ mod references;
 mod service;
 
 pub use artifacts::Download;
-pub(crate) use changes::{clears_saved, keeps_attempts, warn_of_old_redrive};
+pub(crate) use changes::{clears_saved, keeps_attempts};
 pub use references::Referenced;
 pub use service::{Tasks, Wait, WaitFor};

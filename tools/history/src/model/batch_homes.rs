@@ -43,6 +43,11 @@ impl<'a> Model<'a> {
         }
     }
 
+    pub(super) fn adopt_reruns(&mut self) {
+        self.adopt();
+        self.edition = Edition::V0_5;
+    }
+
     /// Stores a new or dormant batch as resident.
     pub(super) fn enter_memory(&mut self, batch: Batch<'a>) {
         self.arrivals += 1;

@@ -95,10 +95,7 @@ impl<'a> Model<'a> {
             BatchOp::Adopt => self.adopt(),
             BatchOp::Wake { id, updated_at, .. } => self.wake_batch(*id, updated_at.0)?,
             BatchOp::Expire { id, updated_at, record } => self.expire_batch(*id, updated_at.0, !record.is_empty())?,
-            BatchOp::AdoptReruns => {
-                self.adopt();
-                self.edition = Edition::V0_5;
-            }
+            BatchOp::AdoptReruns => self.adopt_reruns(),
             BatchOp::Held(held) => self.hear_held(held),
             BatchOp::Withdraw { id, number } => self.withdraw(*id, *number),
             BatchOp::Rerun(rerun) => self.rerun(rerun)?,

@@ -115,7 +115,6 @@ fn limits(rng: &mut SplitMix) -> QueuePolicy {
 
 /// Draws a bulk operation.
 fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
-    let is_checked = world.is_upgraded();
     let rng = &mut world.clients.rng;
     let (kind, _) = BulkKind::NAMES[rng.below(BulkKind::NAMES.len() as u64) as usize];
     let mut filter = Filter::of(&tenant.into());
@@ -126,7 +125,7 @@ fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
     let states = kind.states();
     let one = states[rng.below(states.len() as u64) as usize];
     filter.states = if rng.one_in(3) { [one].into() } else { states.iter().copied().collect() };
-    let readmits = is_checked && kind == BulkKind::DeadRedrive;
+    let readmits = kind == BulkKind::DeadRedrive;
     if readmits && !rng.one_in(3) {
         filter.states.extend([State::Failed, State::Cancelled, State::Delayed]);
     }
@@ -144,7 +143,7 @@ fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
         dry_run: rng.one_in(5),
         clears_saved: readmits && rng.one_in(3),
         waits_for_room: !number.is_multiple_of(4),
-        is_checked,
+        is_checked: true,
     };
     let mut id = BulkId::default();
     id[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
@@ -190,7 +189,7 @@ fn edit(world: &mut World, by: Requester) -> bool {
         max_attempts: rng.one_in(4).then(|| 1 + rng.below(4) as u32),
         webhook: rng.one_in(8).then_some("http://somewhere/"),
     };
-    let op = if world.is_upgraded() && world.clients.rng.one_in(2) { Op::Rewrite(edit) } else { Op::Edit(edit) };
+    let op = if world.clients.rng.one_in(2) { Op::Rewrite(edit) } else { Op::Edit(edit) };
     world.submit(by, id.shard, &[op], None, |_, _| ());
     true
 }
@@ -224,7 +223,6 @@ pub(super) fn meddle(world: &mut World, by: Requester) -> bool {
 
 /// Redrives an ended task, sometimes with another payload, or changes a dead one first.
 fn redrive(world: &mut World, by: Requester, ended: &Arc<TaskView>) {
-    let is_upgraded = world.is_upgraded();
     let options = &world.options;
     let rng = &mut world.clients.rng;
     let mut view = ended.as_ref().clone();
@@ -237,7 +235,7 @@ fn redrive(world: &mut World, by: Requester, ended: &Arc<TaskView>) {
     } else if amends || (options.operators > 0 && rng.one_in(3)) {
         view.payload = Payload::Resident(payload(by.number, 0, rng).into());
     }
-    if is_upgraded && rng.one_in(3) {
+    if rng.one_in(3) {
         TaskMetadata::forget_saved(&mut view.options);
     }
     let tenant = &*view.tenant;
@@ -260,7 +258,7 @@ fn redrive(world: &mut World, by: Requester, ended: &Arc<TaskView>) {
     let delay = Millis(if rng.one_in(2) { rng.below(1_000) } else { 0 });
     let priority = rng.one_in(3).then(|| rng.below(10) as u8);
     let request = Redrive { tenant, task, ended_at, record, keep_attempts, delay, priority };
-    let op = if is_upgraded { Op::Readmit(request) } else { Op::Redrive(request) };
+    let op = if world.clients.rng.one_in(4) { Op::Redrive(request) } else { Op::Readmit(request) };
     world.submit(by, shard, &[op], None, |world, outcomes| {
         world.reach_if(&[(matches!(outcomes.first(), Some(Outcome::Redriven(_))), "redriven")]);
     });

@@ -12,7 +12,7 @@ use crate::world::World;
 impl World {
     /// Whether a queue may be spread. Every second one keeps its limits and its exact order.
     pub(super) fn may_spread(&self, command: &str) -> bool {
-        self.options.has_spread() && self.is_upgraded() && command.ends_with(['0', '2'])
+        self.options.has_spread() && command.ends_with(['0', '2'])
     }
 
     /// Draws a shard that can have tasks of a queue.

@@ -43,6 +43,7 @@ fn shard(leader: u64) -> ShardStatus {
         wants_checkpoint: false,
         waiting: 0,
         skipped: 0,
+        members_since: (0, 0),
     }
 }
 

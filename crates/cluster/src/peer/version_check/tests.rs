@@ -112,26 +112,22 @@ async fn a_member_is_refused_until_it_runs_a_supported_version() {
     let member = PlayedMember::join(node).await;
     let mut earlier = member.accept().await;
 
-    for build in ["0.1.0", "0.2.0"] {
+    for build in ["0.1.0", "0.5.0"] {
         let (kind, body) = member.start_as(build).await.next().await.unwrap();
         assert_eq!(kind, Kind::Refused);
         let text = refused(&body).to_string();
-        assert!(
-            text.starts_with(&format!("version: b runs version {build}")) && text.contains("0.4.0 first"),
-            "{text}"
-        );
-        assert_eq!(node.behind((0, 4)), Some(format!("member b runs version {build}")));
+        assert!(text.starts_with(&format!("version: b runs version {build}")) && text.contains("0.6 first"), "{text}");
     }
     until("the end of the earlier connection", || async { node.state.peers.is_up()(2) }, |is_up| !is_up).await;
     while earlier.next().await.is_ok() {}
     assert!(member.accept().await.next().await.is_err(), "the node sends only its hello");
     let logged = || async { format!("{:?}", node.events(0, 100, |_| true)) };
-    until("the remedy in the log", logged, |events| events.contains("0.4.0 first")).await;
+    until("the remedy in the log", logged, |events| events.contains("0.6 first")).await;
 
-    let mut upgraded = member.start_as("0.3.0").await;
+    let mut upgraded = member.start_as("0.6.0").await;
     assert_eq!(upgraded.next().await.unwrap().0, Kind::Answer);
     until("a frame of the node", || async { member.accept().await.next().await.ok() }, Option::is_some).await;
     let (_, applied) = node.ask(ShardId(0), (), Freshness::Linearizable, None, None).await.unwrap();
-    assert_eq!(applied, b"0.3.0");
+    assert_eq!(applied, b"0.6.0");
     node.stop();
 }

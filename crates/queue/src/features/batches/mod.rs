@@ -69,7 +69,7 @@
 //! | the operations | `update`; for the children of a running task, `children` and `duplicates` |
 //! | where a batch is stored | `store`, `resident`, `archive`, `usage`, `encoding` |
 //! | reads | `record`, `saved`, `listing`, `view`, `bars`, `plan` |
-//! | the logs of versions 0.3 and 0.4 | `edition`, `old` |
+//! | the logs of versions 0.3 and 0.4 | `replay` |
 
 pub(crate) mod archive;
 pub(crate) mod bars;
@@ -77,15 +77,14 @@ pub(crate) mod batch;
 pub(crate) mod children;
 pub(crate) mod counters;
 pub(crate) mod duplicates;
-pub(crate) mod edition;
 pub(crate) mod encoding;
 pub(crate) mod header;
 pub mod listing;
 pub(crate) mod names;
-pub(crate) mod old;
 pub(crate) mod part;
 pub(crate) mod plan;
 pub mod record;
+mod replay;
 pub(crate) mod resident;
 pub(crate) mod rules;
 pub(crate) mod runs;

@@ -11,11 +11,11 @@ use base::{Index, Millis, ScheduleTime, Stamps};
 
 use crate::features::batches::archive::Archive;
 use crate::features::batches::batch::Batch;
-use crate::features::batches::edition::Rules;
 use crate::features::batches::header::Paging;
-use crate::features::batches::old::{self, Version};
 use crate::features::batches::part::Part;
 use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, key_of};
+use crate::features::batches::replay::rules::Rules;
+use crate::features::batches::replay::{self, Adopted};
 use crate::features::batches::resident::Resident;
 use crate::features::batches::usage::Usage;
 use crate::features::feature::Feature;
@@ -44,15 +44,6 @@ const PAGE_INTERVAL: Millis = Millis(10);
 const SAVE_ROWS_MIN: usize = 16_384;
 const SAVE_BYTES_MIN: usize = 8 << 20;
 
-/// The version whose rules a shard follows. Checkpoints contain the numbers.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Edition {
-    #[default]
-    V0_3 = 0,
-    V0_4 = 1,
-    Current = 2,
-}
-
 /// The batches whose home is this shard.
 #[derive(Default)]
 pub(crate) struct Batches {
@@ -63,7 +54,7 @@ pub(crate) struct Batches {
     pub(crate) key_window: Millis,
     /// The batches that were created before this entry come from version 0.4 or earlier, and so keep their runs.
     pub(crate) from_0_4_before: Index,
-    edition: Edition,
+    pub(super) adopted: Adopted,
     /// Child batches that must learn that their parent has closed. Empty between operations.
     pub(super) orphaned: Vec<BatchId>,
     /// A report has begun to wait for a dormant batch.
@@ -98,15 +89,6 @@ impl Batches {
 
     pub(super) fn rules(&self) -> Rules {
         Rules { step: self.limits.step, old: self.old_version() }
-    }
-
-    /// Returns the version whose rules the shard follows, unless it has adopted today's.
-    pub(super) fn old_version(&self) -> Option<Version> {
-        match self.edition {
-            Edition::V0_3 => Some(Version::V0_3),
-            Edition::V0_4 => Some(Version::V0_4),
-            Edition::Current => None,
-        }
     }
 
     /// Returns the row of a batch in memory. `None` if the batch is closed or does not exist.
@@ -195,10 +177,10 @@ impl Batches {
     pub(super) fn can_close(&self, row: u64) -> bool {
         let batch = self.resident.get(row);
         let is_needed = || if self.is_small(batch) { self.has_parent(batch) } else { self.has_outer_reader(batch) };
-        match self.edition {
-            Edition::V0_3 => false,
-            Edition::V0_4 => batch.closes_in_0_4(),
-            Edition::Current => batch.is_finished() && !is_needed(),
+        match self.adopted {
+            Adopted::Nothing => false,
+            Adopted::Steps => batch.closes_in_0_4(),
+            Adopted::Reruns => batch.is_finished() && !is_needed(),
         }
     }
 
@@ -216,7 +198,7 @@ impl Batches {
         let paging = batch.header.details.paging.expect("the batch is closed");
         let first = batch.parts().len().saturating_sub(1) / paging.page_len * paging.page_len;
         self.archive.put_page(&batch.header.id, paging, first, &batch.parts()[first..]);
-        if self.edition == Edition::Current {
+        if self.adopted == Adopted::Reruns {
             // A failed child batch of an expired parent expires too, and a report would postpone that.
             let is_finished = |part: &&Part| batch.header.is_cancelled || part.ending() != Some(State::Failed);
             self.orphaned.extend(batch.parts()[first..].iter().filter(is_finished).filter_map(Part::child));
@@ -227,31 +209,6 @@ impl Batches {
 
     fn next_page_at(&self) -> Option<ScheduleTime> {
         self.resident.closed().next().map(|(_, batch)| batch.header.updated_at + PAGE_INTERVAL)
-    }
-
-    /// Leaves all earlier rules in the entry `index`. Each batch follows with its next change.
-    pub(super) fn adopt_reruns(&mut self, index: Index, now: ScheduleTime) {
-        self.adopt(index, now);
-        self.edition = Edition::Current;
-    }
-
-    /// Leaves the rules of version 0.3 in the entry `index`.
-    pub(super) fn adopt(&mut self, index: Index, now: ScheduleTime) {
-        if self.edition != Edition::V0_3 {
-            return;
-        }
-        self.edition = Edition::V0_4;
-        for row in self.resident.rows() {
-            let can_close = self.resident.change(row, |batch| {
-                let id = batch.header.id;
-                batch.header.created_in = index;
-                batch.store_results(|number, result| self.archive.put_result(&id, number, result));
-                batch.closes_in_0_4()
-            });
-            if can_close {
-                self.close(row, now);
-            }
-        }
     }
 
     pub(crate) fn locate(&self, of: &BatchOf) -> (Located, Option<WaitKey>) {
@@ -343,15 +300,25 @@ impl Batches {
 
     pub(crate) fn duties(&self, applied: Index, now: ScheduleTime) -> BatchDuties {
         BatchDuties {
-            is_legacy: self.edition == Edition::V0_3,
-            is_current: self.edition == Edition::Current,
             resident: self.resident.usage().batches,
-            not_ended: self.resident.not_ended().len() + self.archive.not_ended().len(),
+            not_ended: self.not_ended(),
             oldest_not_ended: self.resident.not_ended().take(1).chain(self.archive.not_ended().take(1)).min(),
             to_wake: self.archive.with_reports().take(TO_WAKE_MAX).collect(),
             applied,
             now,
         }
+    }
+
+    /// Returns the number of resident and dormant batches that have not ended.
+    fn not_ended(&self) -> usize {
+        self.resident.not_ended().len() + self.archive.not_ended().len()
+    }
+
+    /// Returns a hash of the numbers of batches and of their tasks. A replica that has lost a batch, or a task of one,
+    /// differs in no transition of a task until that task should start.
+    pub(crate) fn digest(&self) -> u64 {
+        let usage = self.resident.usage();
+        base::rng::mix_all(&[usage.batches, usage.tasks, self.not_ended()].map(|count| count as u64))
     }
 
     /// Returns whether closed batches are kept.
@@ -394,7 +361,7 @@ impl Batches {
         scanned.sort_unstable();
         scanned.truncate(IDLE_SCANNED_MAX);
         let next = scanned.last().map(|(id, _)| *id).filter(|_| scanned.len() == IDLE_SCANNED_MAX);
-        let found = scanned.into_iter().filter(|(_, can_expire)| *can_expire && self.edition != Edition::V0_3);
+        let found = scanned.into_iter().filter(|(_, can_expire)| *can_expire);
         IdlePage { found: found.map(|(id, _)| id).collect(), next }
     }
 }
@@ -407,8 +374,8 @@ impl Feature for Batches {
     fn save(&mut self, changes: &mut Changes, shard_row: &mut ShardRow) {
         self.resident.save(changes);
         self.archive.save(changes);
-        if self.edition != Edition::V0_3 {
-            self.archive.encode(shard_row.batches.insert(vec![self.edition as u8]));
+        if self.adopted != Adopted::Nothing {
+            self.archive.encode(shard_row.batches.insert(vec![self.adopted as u8]));
         }
     }
 
@@ -417,8 +384,8 @@ impl Feature for Batches {
             let Some(bytes) = row.batches else { return Ok(()) };
             let mut r = Reader::new(&bytes);
             let number = r.u8()?;
-            let edition = [Edition::V0_4, Edition::Current].into_iter().find(|edition| *edition as u8 == number);
-            self.edition = edition.ok_or(Malformed)?;
+            let adopted = [Adopted::Steps, Adopted::Reruns].into_iter().find(|adopted| *adopted as u8 == number);
+            self.adopted = adopted.ok_or(Malformed)?;
             self.archive = Archive::decode(&mut r)?;
             Ok(())
         })?;
@@ -441,8 +408,8 @@ impl Feature for Batches {
     /// Moves idle batches and pages of closed ones out of memory, and deletes closed ones whose time is over.
     fn tidy(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.clocks.schedule;
-        if self.edition == Edition::V0_3 {
-            return old::limits::tidy(&mut self.resident, now);
+        if self.adopted == Adopted::Nothing {
+            return replay::limits::tidy(&mut self.resident, now);
         }
         self.archive.drop_slices(now, self.lifetime());
         let idle = self.resident.idle().take_while(|(changed, _)| *changed + self.limits.idle_for <= now);

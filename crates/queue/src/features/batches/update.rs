@@ -5,11 +5,11 @@ use std::sync::Arc;
 use base::{Index, ScheduleTime, ShardId};
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::edition::Rules;
 use crate::features::batches::header::Header;
-use crate::features::batches::old::steps::OldSteps;
-use crate::features::batches::old::{self, Version};
 use crate::features::batches::part::{HeldResult, Part, Stage};
+use crate::features::batches::replay::rules::Rules;
+use crate::features::batches::replay::steps::OldSteps;
+use crate::features::batches::replay::{self, Version};
 use crate::features::batches::store::Batches;
 use crate::features::outbox::Outbox;
 use crate::format::codec;
@@ -94,7 +94,7 @@ impl<'a> BatchUpdate<'a> {
         let parts = known.map_or(&new, |row| batches.resident.get(row)).parts_of(request, None)?;
         if batches.old_version() == Some(Version::V0_3) {
             let bytes: usize = tasks.iter().map(|new| new.task.payload.len()).sum();
-            old::limits::make_space(&mut batches.resident, tenant, known, parts.len(), bytes + self.outbox.bytes)?;
+            replay::limits::make_space(&mut batches.resident, tenant, known, parts.len(), bytes + self.outbox.bytes)?;
         } else {
             batches.check_limits(tenant, known, &parts)?;
             new.header.created_in = self.index;
@@ -108,7 +108,7 @@ impl<'a> BatchUpdate<'a> {
 
     /// Creates a sealed batch whose only task is the live `task`. The batch has the name of the task's schedule.
     pub(crate) fn start_with(&mut self, task: TaskId, create: &Create<'_>) {
-        // Such a creation needs version 0.5 on all members, and this can be the first batch of the shard.
+        // In an old log, this can be the first batch of the shard.
         self.batches.adopt_reruns(self.index, self.now);
         let (id, tenant) = (started_by(task), create.tenant);
         let mut header = Header { created_in: self.index, ..Header::new(id, tenant, self.now) };
@@ -284,7 +284,7 @@ impl<'a> BatchUpdate<'a> {
         let (batch, result) = (resident.get(row), report.result.as_ref());
         let result = match version {
             Version::V0_3 => result
-                .filter(|result| old::limits::has_space_for(resident, result.len()))
+                .filter(|result| replay::limits::has_space_for(resident, result.len()))
                 .cloned()
                 .map(HeldResult::Inline),
             Version::V0_4 if !batch.expects(report) => return,
@@ -358,7 +358,9 @@ impl<'a> BatchUpdate<'a> {
         };
         let is_wanted = |bytes: usize| match part.reports_result {
             true => bytes <= RESULTS_BYTES_MAX,
-            false => part.has_name && bytes <= old::RESULTS_BYTES_MAX && self.outbox.bytes < old::limits::BYTES_MAX,
+            false => {
+                part.has_name && bytes <= replay::RESULTS_BYTES_MAX && self.outbox.bytes < replay::limits::BYTES_MAX
+            }
         };
         let has_error = part.waits_for_room && state == Some(view.state) && !view.error.is_empty();
         let result = match state {

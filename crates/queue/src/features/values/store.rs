@@ -21,6 +21,7 @@ use crate::state::ids::TaskIds;
 use crate::state::wait_keys::work_of;
 use crate::task::context::Context;
 use crate::types::admission::Footprint;
+use crate::types::edition::Edition;
 use crate::types::op::Op;
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
@@ -71,7 +72,7 @@ impl Values {
     pub(crate) fn put(
         &mut self,
         put: &PutValue<'_>,
-        has_adopted: bool,
+        edition: Edition,
         ctx: &mut Context<'_>,
     ) -> Result<Outcome, Rejection> {
         let (now, id) = (ctx.clocks.lease, ValueId::of(put.tenant, put.key, put.member));
@@ -100,10 +101,10 @@ impl Values {
             head = Head { set: Some(id.row()), weight: put.weight, sum, ..head };
         }
         self.replace(id, Some(head), ctx);
-        if has_adopted {
+        if edition >= Edition::V6 {
             self.names.entry(head.owner).or_insert_with(|| put.tenant.into());
         }
-        self.recent.insert(head.version, put.content(has_adopted.then_some(ctx.clocks.schedule)).into());
+        self.recent.insert(head.version, put.content((edition >= Edition::V6).then_some(ctx.clocks.schedule)).into());
         self.recent_bytes += u64::from(head.bytes);
         self.first_expiry = Some(self.first_expiry.map_or(expires, |first| first.min(expires)));
         Ok(Outcome::Stored(Stored { is_new: former.is_none(), sum: head.sum }))

@@ -4,6 +4,7 @@ use crate::state::packed::Field;
 use crate::state::paging::{HELD_BYTES, LINE_BYTES, RESIDENT_BYTES};
 use crate::state::task::{Stage, Task};
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 
 /// The number of ready tasks of a key that stay in memory without a weight: the listed one, and the front of its line.
 const STAYING_PER_KEY: u64 = 4;
@@ -20,7 +21,7 @@ impl TaskStore {
             }
         };
         // Under the earlier rules, a claim can pass any number of turns.
-        task.has_keys() && !(self.has_adopted && can_leave())
+        task.has_keys() && !(self.edition >= Edition::V6 && can_leave())
     }
 
     /// Counts a task with keys that is paged out, or that returns.

@@ -19,6 +19,7 @@ use crate::state::task::{Slot, Stage, Task};
 use crate::state::window::Order;
 use crate::task::paging::prepare::{Course, ENTRIES_AHEAD};
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::task::PRIORITIES;
 
 /// What an entry can do to the lines of a queue.
@@ -69,7 +70,7 @@ impl<'a> QueueReach<'a> {
 impl TaskStore {
     /// Returns whether an entry has its held tasks, if it has all others. Asks for those that it or the next ones need.
     pub(super) fn prepare_lines(&mut self, course: &Course<'_>, has_others: bool) -> bool {
-        if !self.has_adopted {
+        if self.edition < Edition::V6 {
             return has_others;
         }
         if has_others {

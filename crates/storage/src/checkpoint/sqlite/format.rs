@@ -14,7 +14,7 @@ use crate::checkpoint::sqlite::names::{existing, name};
 use crate::checkpoint::sqlite::open::error;
 
 /// The highest format that this program reads.
-const FORMAT_MAX: i64 = 5;
+const FORMAT_MAX: i64 = 6;
 
 /// Returns the format of files with this schema: [`FORMAT_MAX`] if the schema has grown, otherwise 1.
 pub(super) fn format_of(schema: &Schema) -> i64 {

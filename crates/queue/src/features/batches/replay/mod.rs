@@ -1,7 +1,7 @@
-//! The rules of versions 0.3 and 0.4. Skip this module unless you work on upgrades.
+//! The rules of versions 0.3 and 0.4. Old logs depend on them, so do not change them.
 //!
-//! Members of two versions must compute the same state from the same log, so a shard keeps these rules until it applies
-//! [`BatchOp::Adopt`] and then [`BatchOp::AdoptReruns`]. Do not change them.
+//! Every log begins with these rules. They end with [`BatchOp::Adopt`] and then [`BatchOp::AdoptReruns`], which a
+//! leader's first entry contains.
 //!
 //! | | 0.3 | 0.4 |
 //! |---|---|---|
@@ -11,7 +11,9 @@
 //! | child batches | refused | accepted, and recognised only by the key of their request |
 //! | a redrive | repeats no dependent task | the same |
 
+mod adoption;
 pub(super) mod limits;
+pub(super) mod rules;
 pub(super) mod steps;
 
 use crate::features::batches::batch::Batch;
@@ -21,6 +23,15 @@ use crate::types::options::StoredResult;
 
 /// Maximum size of the results that a task receives in version 0.3, in bytes.
 pub(super) const RESULTS_BYTES_MAX: usize = 64 << 10;
+
+/// The last adoption that a shard has applied. Checkpoints contain the numbers.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Adopted {
+    #[default]
+    Nothing = 0,
+    Steps = 1,
+    Reruns = 2,
+}
 
 /// An old version of the rules.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,19 +1,65 @@
-//! How versions up to 0.5 choose slices. A shard does the same until [`crate::Op::AdoptRules`], because members of two
-//! versions apply the same log.
+//! The rules about tasks of earlier [editions](Edition), and the conversions that end them. Old logs depend on these
+//! rules, so do not change them.
 
 use base::rows::TableId;
-use base::{Millis, ScheduleTime};
+use base::{Index, LeaseTime, Millis, ScheduleTime};
 
 use crate::format::tables::{COMPLETED, table_of};
 use crate::state::slice::{Slice, kept_for};
 use crate::task::lifetime::length;
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
 
 /// Maximum number of slices of a table for queues with a retention time of their own.
 const OWN_SLICES_MAX: usize = 100;
 
+/// The conversions.
+impl TaskStore {
+    /// See [`crate::Op::Adopt`].
+    pub(crate) fn adopt(&mut self, edition: Edition) {
+        self.adopt_rules(false);
+        self.record_instances();
+        self.sessions.forgotten.get_or_insert(0);
+        self.edition = self.edition.max(edition);
+    }
+
+    /// See [`crate::Op::AdoptRules`].
+    pub(crate) fn adopt_rules(&mut self, is_from_0_4: bool) {
+        if self.edition < Edition::V6 {
+            self.edition = Edition::V6;
+            self.from_0_4_before = is_from_0_4.then_some(self.entry.index);
+            self.tasks.adopted_in = Some(self.entry.index);
+            self.events.digest = 0;
+            self.hold_legacy_slices();
+        }
+    }
+
+    /// Lets histories name the instances of workers from now on.
+    pub(crate) fn record_instances(&mut self) {
+        self.records_instances = true;
+    }
+
+    /// Returns the first entry whose data does not come from version 0.4 or earlier, as far as the log says.
+    pub(crate) fn end_of_0_4(&self) -> Index {
+        self.from_0_4_before.unwrap_or_default()
+    }
+
+    /// See [`crate::QueueMachine::is_from_0_4`].
+    pub(crate) fn is_from_0_4(&self) -> bool {
+        if self.edition < Edition::V6 { self.was_converted_from_0_4 } else { self.from_0_4_before.is_some() }
+    }
+}
+
+impl Slice {
+    /// Holds a slice `until` a time under [`Edition::V5`], which knows only the holds of idempotency keys.
+    pub(super) fn hold_as_keyed(&mut self, until: LeaseTime, key_window: Millis) {
+        self.last_keyed = self.last_keyed.max(Some(LeaseTime(until.0.saturating_sub(key_window.0))));
+    }
+}
+
+/// The slices of [`Edition::V5`].
 impl TaskStore {
     /// Returns the place of the slice for a task that ends now.
     pub(super) fn legacy_slice_for(&mut self, queue: u32, view: &TaskView) -> usize {
@@ -33,7 +79,7 @@ impl TaskStore {
     }
 
     /// Keeps these slices for the windows of queues even if that of the settings becomes shorter.
-    pub(super) fn hold_legacy_slices(&mut self) {
+    fn hold_legacy_slices(&mut self) {
         if self.tasks.queues.numbered_from(0).any(|(queue, _)| self.own_window(queue).is_some()) {
             self.ended.slices.iter_mut().for_each(|slice| slice.held_until = Some(slice.released(&self.policy)));
             self.saves.slices = true;

@@ -1,6 +1,5 @@
-//! The requests to which versions 0.4 and 0.5 have given opposite meanings. A field chooses, or else the setting.
+//! The fields with which a request chooses between two behaviours, and their defaults.
 
-use config::settings::Settings;
 use harness::until;
 use serde_json::{Value, json};
 
@@ -10,15 +9,12 @@ use crate::client::{Client, text};
 use crate::server::{Running, settings};
 use crate::workflows::{claim, report, task, with};
 
-/// Runs `check` with and without the `fields` of each version under each setting. It gets the fields to send, and
-/// whether they or the setting ask for the meaning of version 0.4.
-async fn under_each_choice(of_0_4: Value, of_0_5: Value, check: impl AsyncFn(&Client, &Value, bool)) {
-    let none = json!({});
-    for (setting, fields, is_0_4) in
-        [(None, &none, false), (Some(true), &none, true), (None, &of_0_4, true), (Some(true), &of_0_5, false)]
-    {
-        let server = Running::start(Settings { has_defaults_of_0_4: setting, ..settings() }).await;
-        check(&server.client(), fields, is_0_4).await;
+/// Runs `check` without a field, with the `other` choice and with the `default`. It gets the fields to send, and
+/// whether they are the other choice.
+async fn under_each_choice(other: Value, default: Value, check: impl AsyncFn(&Client, &Value, bool)) {
+    for (fields, is_other) in [(json!({}), false), (other, true), (default, false)] {
+        let server = Running::open().await;
+        check(&server.client(), &fields, is_other).await;
         server.stop().await;
     }
 }
@@ -189,15 +185,18 @@ async fn set_daily(client: &Client, start: &str, fields: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn an_interval_counts_from_its_start_or_from_1970() {
-    let (of_0_4, of_0_5) = (json!({"countsFromStart": false}), json!({"countsFromStart": true}));
-    under_each_choice(of_0_4, of_0_5, async |client, fields, is_from_1970| {
-        let schedule = set_daily(client, "2100-01-01T14:23:11Z", fields).await;
+async fn an_interval_counts_from_its_start() {
+    let server = Running::open().await;
+    let (client, start) = (server.client(), "2100-01-01T14:23:11");
+    for fields in [json!({}), json!({"countsFromStart": true})] {
+        let schedule = set_daily(&client, &format!("{start}Z"), &fields).await;
+        assert!(text(&schedule["nextRuns"][0], "at").starts_with(start), "{fields}: {schedule}");
+    }
 
-        let first = if is_from_1970 { "2100-01-02T00:00:00" } else { "2100-01-01T14:23:11" };
-        assert!(text(&schedule["nextRuns"][0], "at").starts_with(first), "{fields}: {schedule}");
-    })
-    .await;
+    let refused = set_daily(&client, &format!("{start}Z"), &json!({"countsFromStart": false})).await;
+
+    assert_eq!((text(&refused, "code"), text(&refused, "field")), ("invalid_schedule", "countsFromStart"));
+    server.stop().await;
 }
 
 #[tokio::test]

@@ -2,8 +2,8 @@
 //! most once.
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::old::{self, Version};
 use crate::features::batches::part::{HeldResult, Part, Stage};
+use crate::features::batches::replay::{self, Version};
 use crate::features::batches::rules::Verdict;
 use crate::types::batch_limits::RESULTS_BYTES_MAX;
 use crate::types::batches::{AddTasks, Report, When};
@@ -117,7 +117,7 @@ impl OldSteps<'_> {
         if !part.is_waiting() {
             return;
         }
-        let results_bytes_max = if self.is_0_3 { old::RESULTS_BYTES_MAX } else { RESULTS_BYTES_MAX };
+        let results_bytes_max = if self.is_0_3 { replay::RESULTS_BYTES_MAX } else { RESULTS_BYTES_MAX };
         let place = BatchPart {
             has_name: self.is_0_3 && !part.name.is_empty(),
             is_admitted: !self.is_0_3,
