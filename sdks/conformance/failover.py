@@ -1,7 +1,5 @@
 """Measures for how long the producer and the worker of an SDK stand still when the leader of a cluster is killed."""
 
-from __future__ import annotations
-
 import itertools
 import statistics
 import threading

@@ -1,7 +1,5 @@
 """Measures how many tasks the worker of an SDK processes per second if its handler does nothing."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 

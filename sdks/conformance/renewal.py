@@ -4,8 +4,6 @@
 or a task is lost. All times are multiples of a token's lifetime, which is a twentieth of the run.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import json

@@ -1,12 +1,10 @@
 """Runs the conformance scenarios of README.md against the subject of an SDK.
 
 The runner starts the servers itself, on free ports and in temporary folders, and ends only the processes that it started. It needs
-Python 3.14, HAProxy and nginx. It prints one line per scenario and exits with 1 if a scenario failed.
+Python 3.15, HAProxy and nginx. It prints one line per scenario and exits with 1 if a scenario failed.
 
 Reading order: `scenarios/` (what is tested), `harness/` (servers, subjects and proxies).
 """
-
-from __future__ import annotations
 
 import argparse
 import shlex

@@ -3,8 +3,6 @@
 It uses the blocking API. With `--async`, it uses the asyncio API and an asynchronous handler.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json

@@ -3,8 +3,6 @@
 It follows no link to another host. Of the references in api/, which other tools write, it checks only the links into them.
 """
 
-from __future__ import annotations
-
 import sys
 from functools import cache
 from html.parser import HTMLParser

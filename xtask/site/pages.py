@@ -8,8 +8,6 @@ Two comments, which a reader of the repository does not see, become tabs:
                               below the linked heading. So a guide shows the examples of the SDKs without a copy
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -4,8 +4,6 @@ Each program takes the numbers of producers and of slots, the pause of a produce
 and of the measurement. It prints the handled tasks per second, and the median milliseconds from a creation to its handler.
 """
 
-from __future__ import annotations
-
 import statistics
 import tempfile
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Compares the SDKs of codeq with the task queue libraries of their languages. ../README.md describes the method."""
 
-from __future__ import annotations
-
 import ctypes
 import statistics
 import tempfile

@@ -4,8 +4,6 @@ Each program has two modes. `create` reads numbers from the standard input; for 
 after the other and prints a line. `work` runs a worker with an empty handler until it is killed.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """What both comparisons share: their options, and how they build and run programs."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

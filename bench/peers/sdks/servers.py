@@ -1,7 +1,5 @@
 """The servers behind the libraries: codeq with its default settings, and Redis. Both sync each write to disk."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

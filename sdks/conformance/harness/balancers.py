@@ -3,8 +3,6 @@
 Everything that affects a request has its default. The configurations add only addresses, paths, a log, and a switch for the route.
 """
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Expectations, and waiting for them."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

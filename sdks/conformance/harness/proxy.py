@@ -1,7 +1,5 @@
 """A proxy that records requests, and delays, loses and replaces answers."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import threading

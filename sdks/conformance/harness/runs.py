@@ -3,8 +3,6 @@
 What a scenario starts ends with the scenario; the shared server ends with the run.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Servers and clusters, and the requests that the runner sends to them."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

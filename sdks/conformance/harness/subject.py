@@ -1,7 +1,5 @@
 """The runner's side of the protocol in README.md."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tokens, and requests that a server or a proxy does not admit."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

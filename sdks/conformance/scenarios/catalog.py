@@ -1,7 +1,5 @@
 """The list of all scenarios."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from harness import Balancer, HAProxy, Nginx, Run

@@ -1,7 +1,5 @@
 """Short-lived clients, and connections, routes and nodes that stop working."""
 
-from __future__ import annotations
-
 import threading
 import time
 

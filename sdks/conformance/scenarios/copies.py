@@ -4,8 +4,6 @@ Most runtimes cannot copy themselves. So the runner holds a request of the subje
 and creates tasks as a twin with that state would.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import secrets

@@ -1,7 +1,5 @@
 """Applications that are replaced while they run, and their versions side by side."""
 
-from __future__ import annotations
-
 import json
 import time
 

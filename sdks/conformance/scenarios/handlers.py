@@ -1,7 +1,5 @@
 """What handlers get, and how many of them run."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from harness import (

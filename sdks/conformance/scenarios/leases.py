@@ -1,7 +1,5 @@
 """Keeping leases, and interrupting handlers."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from functools import partial

@@ -1,7 +1,5 @@
 """The log lines of handlers."""
 
-from __future__ import annotations
-
 import re
 import time
 

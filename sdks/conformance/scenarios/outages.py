@@ -1,7 +1,5 @@
 """Servers and networks that misbehave."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import time

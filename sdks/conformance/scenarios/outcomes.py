@@ -1,7 +1,5 @@
 """What workers report when a handler returns or fails."""
 
-from __future__ import annotations
-
 import re
 import time
 

@@ -1,7 +1,5 @@
 """What the server knows of a worker's process, and how an operator drains it."""
 
-from __future__ import annotations
-
 import re
 import socket
 import urllib.parse

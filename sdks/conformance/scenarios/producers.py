@@ -1,7 +1,5 @@
 """Creating tasks and waiting for their results."""
 
-from __future__ import annotations
-
 from harness import (
     IS_TIMED,
     PASS,

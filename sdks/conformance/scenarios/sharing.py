@@ -4,8 +4,6 @@ An SDK decides which calls share a request. So the runner sends rounds of calls 
 disturbs that request.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Commands and payloads that many scenarios use."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Workers that stop or are killed."""
 
-from __future__ import annotations
-
 import threading
 import time
 

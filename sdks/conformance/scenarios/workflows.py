@@ -1,7 +1,5 @@
 """Debounced tasks, and tasks that combine the results of others."""
 
-from __future__ import annotations
-
 import json
 
 from harness import PASS, Json, Run, Server, expect, expect_equal, request

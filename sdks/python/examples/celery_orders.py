@@ -5,8 +5,6 @@ celery -A celery_orders worker &
 python celery_orders.py
 """
 
-from __future__ import annotations
-
 import sys
 
 from celery import Celery, chord

@@ -5,8 +5,6 @@
 Without the middleware, Sentry's integration for `logging` still gets each failure, because the worker logs it as an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

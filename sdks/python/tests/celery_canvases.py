@@ -1,7 +1,5 @@
 """Random Celery workflows. The same seed gives the same workflows on any broker, with the settings in `PROBE_SETTINGS`."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """A Celery application whose tasks record their runs in a folder. Nothing in it knows of codeq: the settings come from outside."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

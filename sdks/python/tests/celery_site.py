@@ -1,7 +1,5 @@
 """A Celery application with real workers, for tests."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """A codeq server for the tests."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

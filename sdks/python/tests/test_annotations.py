@@ -1,12 +1,15 @@
 """Type hints that Python evaluates on demand. This module must not import `annotations` from `__future__`."""
 
 import functools
+import inspect
 from collections.abc import Callable
 from dataclasses import dataclass
 
 import pytest
 
+import codeq.testing
 from codeq import Codeq, current_job
+from codeq.routes.base import Routes
 
 
 @dataclass
@@ -51,3 +54,14 @@ def test_a_typed_step_follows_the_hint_of_a_wrapped_function(wrap: Callable[[Cal
 
     with app.testing():
         assert steps.call()
+
+
+def test_the_public_signatures_can_be_inspected() -> None:
+    """`inspect.signature` evaluates hints. A public hint that names an import under `TYPE_CHECKING` must be a string."""
+    exported = [getattr(codeq, name) for name in codeq.__all__] + [codeq.testing.TestServer]
+    groups = [type(each) for each in vars(Codeq()).values() if isinstance(each, Routes)]
+    for owner in exported + groups:
+        members = inspect.getmembers(owner) if inspect.isclass(owner) else [("function", owner)]
+        for name, member in members:
+            if inspect.isfunction(member) and (name == "__init__" or not name.startswith("_")):
+                inspect.signature(member)

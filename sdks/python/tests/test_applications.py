@@ -1,7 +1,5 @@
 """Debouncing, fan-in, progress and stops. The conformance scenarios cover their main paths with a server."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

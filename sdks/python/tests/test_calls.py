@@ -1,7 +1,5 @@
 """The retry rules, without a network."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

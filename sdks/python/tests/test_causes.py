@@ -1,7 +1,5 @@
 """A failed attempt reports the type and the stack of its exception."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Real Celery workers on codeq."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

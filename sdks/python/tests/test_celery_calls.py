@@ -1,7 +1,5 @@
 """One Celery call is one task: its retries, its state on both sides, the policies of its queue, and a full server."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Random workflows with retries, failures and revocations. `CODEQ_CANVAS_SEEDS=50` runs more seeds."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The transport and the result backend without a Celery worker."""
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

@@ -1,7 +1,5 @@
 """Payloads and type hints."""
 
-from __future__ import annotations
-
 import json
 import types
 import uuid

@@ -1,7 +1,5 @@
 """The options that replace the server's setting `defaults` in one request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 

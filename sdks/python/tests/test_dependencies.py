@@ -1,7 +1,5 @@
 """A worker fetches the results that the server omits from `dependsOn`. A proxy records, delays and refuses its requests."""
 
-from __future__ import annotations
-
 import functools
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The backend for `django.tasks` with a real server, and a worker in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import threading

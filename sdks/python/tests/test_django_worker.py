@@ -1,7 +1,5 @@
 """Follows docs/use/django.md in a new project, and runs `manage.py codeq_worker` there."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Runs the programs of README.md."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

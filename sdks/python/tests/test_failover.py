@@ -1,7 +1,5 @@
 """After the loss of a leader, batches, workers and streams continue without a pause. Pauses begin if the losses continue."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """No function loses another task or ends the worker, and each failure is reported and logged with its cause."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import logging

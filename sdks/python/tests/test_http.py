@@ -1,7 +1,5 @@
 """Connections, time limits, tokens, TLS and proxies, against servers on the loopback address."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import multiprocessing

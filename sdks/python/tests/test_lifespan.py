@@ -1,7 +1,5 @@
 """A worker in the event loop of a web application."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The logs of tasks. The conformance scenarios test when a worker sends them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -1,7 +1,5 @@
 """Middleware, and its uses for OpenTelemetry and Sentry."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 from collections.abc import Iterator

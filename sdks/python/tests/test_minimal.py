@@ -1,7 +1,5 @@
 """`Prefer: return=minimal`: the server omits what the client has sent, and the SDK still returns the whole task."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import date
 

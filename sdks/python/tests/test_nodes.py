@@ -1,7 +1,5 @@
 """Silent nodes, addresses and connections. Where the order of attempts matters, there is no network."""
 
-from __future__ import annotations
-
 import math
 import socket
 import time

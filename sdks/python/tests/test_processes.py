@@ -1,7 +1,5 @@
 """Worker processes: a function that crashes, hangs or blocks harms no other task."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

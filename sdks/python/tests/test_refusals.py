@@ -1,7 +1,5 @@
 """A worker outlasts the refusals that can end, and explains those that cannot."""
 
-from __future__ import annotations
-
 import json
 import threading
 from pathlib import Path

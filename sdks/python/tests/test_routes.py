@@ -1,7 +1,5 @@
 """The typed methods for schedules, batches, queues, lists, dead letters, webhooks, artifacts and events."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from datetime import UTC, datetime, timedelta

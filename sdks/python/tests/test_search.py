@@ -1,7 +1,5 @@
 """Searches for tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

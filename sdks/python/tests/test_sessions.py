@@ -1,7 +1,5 @@
 """The idempotency keys that the SDK makes. The test mode is the server, and a wrapper records and disturbs requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import multiprocessing

@@ -1,7 +1,5 @@
 """The names on the wire are those of the OpenAPI document that the server serves."""
 
-from __future__ import annotations
-
 import inspect
 
 from harness import Server

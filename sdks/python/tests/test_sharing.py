@@ -3,8 +3,6 @@
 The groups of threads do not depend on time: the proxy holds earlier requests, and a group waits until it is full.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import multiprocessing

@@ -1,7 +1,5 @@
 """A graceful stop strands no task and costs no attempt."""
 
-from __future__ import annotations
-
 import threading
 import time
 

@@ -1,7 +1,5 @@
 """One client whose token function depends on its caller, and a real server with two tenants."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`LocalServer`, and one table of cases for the test mode and the real server: each case agrees or warns."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

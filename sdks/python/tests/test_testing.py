@@ -1,7 +1,5 @@
 """The test mode."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

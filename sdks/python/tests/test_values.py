@@ -1,7 +1,5 @@
 """A value arrives as it was sent, or the producer says that it does not."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Two versions of an application side by side: their payloads and their schedules."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any, TypedDict

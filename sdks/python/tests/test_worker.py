@@ -1,7 +1,5 @@
 """Workers with a server. The conformance scenarios test what all SDKs have in common; these tests are about Python."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Batches that grow, fail and are listed, and tasks that resume. Most tests run against a server and in the test mode."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -4,8 +4,6 @@ Airflow has the settings of docs/use/celery.md and its default timeouts. Each fa
 DAG has ended and the worker has answered a ping.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """The connection to PostgreSQL, and tasks that belong to its transactions."""
 
-from __future__ import annotations
-
 import os
 
 import psycopg

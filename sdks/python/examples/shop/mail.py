@@ -1,7 +1,5 @@
 """Confirms each order by mail."""
 
-from __future__ import annotations
-
 import os
 import smtplib
 from email.message import EmailMessage

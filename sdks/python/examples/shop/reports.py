@@ -1,7 +1,5 @@
 """Sums up the last day each night: one task for each customer, and a final one that adds their results."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from codeq import current_job

@@ -1,7 +1,5 @@
 """Keeps the search index up to date, with one update after each burst of changes."""
 
-from __future__ import annotations
-
 from .app import app
 from .database import enqueue, transaction
 

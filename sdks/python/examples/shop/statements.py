@@ -1,7 +1,5 @@
 """Writes the statement of a customer: a long task that shows its progress, and that the customer can cancel."""
 
-from __future__ import annotations
-
 from codeq import Release, current_job
 
 from .app import app

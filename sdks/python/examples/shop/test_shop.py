@@ -1,7 +1,5 @@
 """Runs the shop as in production. It needs an empty database in DATABASE_URL, and the program codeq in CODEQ_PROGRAM."""
 
-from __future__ import annotations
-
 import email
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The web application, for `uvicorn shop.web:web`. A real shop would also check who the caller is."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 

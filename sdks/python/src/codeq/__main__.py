@@ -1,7 +1,5 @@
 """The command `python -m codeq`: starts a worker."""
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import logging

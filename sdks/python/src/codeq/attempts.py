@@ -1,7 +1,5 @@
 """The calls of workers: claim tasks, extend leases, and report the outcomes of attempts."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -1,7 +1,5 @@
 """Requests that carry several items, each with an outcome of its own."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Sequence
 from typing import Any

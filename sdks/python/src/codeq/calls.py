@@ -8,8 +8,6 @@ A node holds a request while the cluster elects a leader. So after a failed conn
 comes only when each server has failed, and then one more attempt.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import logging

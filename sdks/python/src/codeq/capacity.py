@@ -1,7 +1,5 @@
 """What a worker does when the server has no capacity for a request of a leased task. docs/internals/clients.md has the rules."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import time

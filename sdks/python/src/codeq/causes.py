@@ -1,7 +1,5 @@
 """The type and the stack of an exception, as a failed attempt reports them beside its message."""
 
-from __future__ import annotations
-
 import traceback
 
 TYPE_MAX = 256

@@ -4,8 +4,6 @@
 the types of the module `json`. `load` reads the same types back. `Parameters` maps the arguments of a function to a payload.
 """
 
-from __future__ import annotations
-
 import annotationlib
 import base64
 import collections.abc

@@ -1,7 +1,5 @@
 """The calls that create tasks. Each task has an idempotency key, so a repeated request does not create a second one."""
 
-from __future__ import annotations
-
 import functools
 import json
 import logging

@@ -4,8 +4,6 @@ The task of a dependency has its result until the retention of its queue ends. T
 after all earlier results. So the batch comes second. A worker's token may read both, whatever the queue of the dependency.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import logging

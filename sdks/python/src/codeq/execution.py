@@ -3,8 +3,6 @@
 Whatever the function, its type hints or a middleware raise becomes an outcome, and is logged with its traceback.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 from collections.abc import Callable, Coroutine, Sequence

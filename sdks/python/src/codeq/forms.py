@@ -4,8 +4,6 @@ A record that is the only parameter travels *bare*, as the whole payload. Beside
 name of its parameter. So a second parameter changes the form, and during a deployment a worker meets both.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import typing
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Middleware, which surrounds creations and handlers, and the events of workers."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext

@@ -1,7 +1,5 @@
 """The real server for the tests of an application: a process of `codeq test-server`."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

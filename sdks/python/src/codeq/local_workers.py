@@ -1,7 +1,5 @@
 """The workers that run in this process. A `LocalServer` waits for them before it advances its clock."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Connects the module `logging` with the logs of tasks."""
 
-from __future__ import annotations
-
 import logging
 
 from .job import running_job

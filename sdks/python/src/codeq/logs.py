@@ -1,7 +1,5 @@
 """The log of an attempt: its lines, and the part of them that is kept."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import NamedTuple
 

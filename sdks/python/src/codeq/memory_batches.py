@@ -1,7 +1,5 @@
 """The batches of the test mode: dependencies, children, results and callbacks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The producer sessions of the test mode: it recognizes the repeated and the late requests of a creation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from .errors import Problem, Refused

@@ -1,7 +1,5 @@
 """What the clients of a process share about a list of endpoints. It outlasts the clients."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

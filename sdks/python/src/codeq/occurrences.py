@@ -1,7 +1,5 @@
 """Numbers the equal children of an attempt. It keeps a digest of each child, so the limit of a batch bounds its size."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """Warnings about conditions that recur with each task."""
 
-from __future__ import annotations
-
 import logging
 
 log = logging.getLogger("codeq")

@@ -3,8 +3,6 @@
 app.use(OpenTelemetry())
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Tasks to create, and their options."""
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Callable, Mapping

@@ -3,8 +3,6 @@
 The parts depend only on the tasks as the caller gave them, not on middleware. So a repeated call has the same parts.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass, field
 

@@ -7,8 +7,6 @@ A copy of the process, such as one from a memory snapshot, continues the same se
 is the count of the creation followed by random bits, which are mixed with the clocks.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

@@ -1,7 +1,5 @@
 """Tasks as the server shows them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import MISSING, dataclass, field, fields
 from datetime import datetime

@@ -4,8 +4,6 @@ The server decides. The test mode refuses with these rules, and the client uses 
 none. `tests/test_test_servers.py` compares them with the real server. The checks take JSON values and raise `Refused`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

@@ -1,7 +1,5 @@
 """Drives the flows of `calls`: blocking, or with asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from abc import ABC, abstractmethod

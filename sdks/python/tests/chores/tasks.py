@@ -1,7 +1,5 @@
 """The tasks of `test_django.py`."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from typing import Any

@@ -4,8 +4,6 @@ Celery ends only the plain tasks of a failed chain. Without this module, a calle
 task, and a chord for a failed chord in its header.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 

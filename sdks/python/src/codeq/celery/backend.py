@@ -1,7 +1,5 @@
 """The result backend: Celery's key-value backend on `values`, with waits at the server and chords without polling."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import math

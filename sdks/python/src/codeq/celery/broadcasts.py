@@ -3,8 +3,6 @@
 A queue of such an exchange exists only in its process, as a position in a channel. It gets what is published after its binding.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import secrets

@@ -8,8 +8,6 @@ The last task then deletes the members, because a frozen chord has the same key 
 has failed, it deletes only the failed tasks. The chord then waits for them again, so that their redrives start the body.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """Translates the end of a task at the server into the state of its call, where no worker has stored one."""
 
-from __future__ import annotations
-
 import logging
 from datetime import UTC, datetime
 from typing import Any, NamedTuple

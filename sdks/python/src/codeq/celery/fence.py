@@ -4,8 +4,6 @@ No pool stops a function for a forced cancellation, and only some do for a time 
 end: as with other brokers, the function's work then still counts.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import time

@@ -9,8 +9,6 @@ By default Celery acknowledges a task when it starts, so that it never runs twic
 report the outcome. It saves a mark in the task instead, and a worker that claims a marked task fails it without running it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import logging

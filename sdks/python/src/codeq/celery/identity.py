@@ -1,7 +1,5 @@
 """How a Celery worker appears in the list of workers."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Passes claimed messages from the threads that claim them to the thread that drains a connection."""
 
-from __future__ import annotations
-
 import math
 import socket
 import time

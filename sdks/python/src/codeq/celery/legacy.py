@@ -1,7 +1,5 @@
 """Reads the results and chords of version 0.4, which are delayed tasks with their keys as idempotency keys."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

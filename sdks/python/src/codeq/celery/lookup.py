@@ -1,7 +1,5 @@
 """Finds the tasks of Celery calls, and reads their messages."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 

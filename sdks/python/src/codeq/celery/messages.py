@@ -4,8 +4,6 @@ The payload of a Celery task in JSON begins with `task`, `args` and `kwargs`, so
 not a copy: an edit of the payload changes the call. Any other body is in `body` (text) or `bodyBase64`.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

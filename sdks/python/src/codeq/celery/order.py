@@ -1,7 +1,5 @@
 """The order in which a worker asks its queues, as `queue_order_strategy` sets it for Redis."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from ..worker.claims import QUEUES_MAX

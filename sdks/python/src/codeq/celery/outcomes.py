@@ -4,8 +4,6 @@ A transport only learns of acknowledgements, and the signals about outcomes fire
 the methods of each request that the pool calls in the main process.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

@@ -4,8 +4,6 @@ Celery serializes both before they become JSON strings, so quotes count twice. A
 `inspect` has the arguments of many tasks. All of these can exceed the limit although the application has kept to it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import zlib

@@ -4,8 +4,6 @@ kombu does not pass it to a transport, and has no hook that sees it, so this mod
 to kombu is no alternative: its default policy ends after 0.6 s, and each of its repeats has a new idempotency key.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator
 from types import FrameType

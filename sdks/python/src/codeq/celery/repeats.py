@@ -1,7 +1,5 @@
 """Adapts the repeats of a request to what Celery does with its failure."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 

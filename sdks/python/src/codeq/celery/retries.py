@@ -9,8 +9,6 @@ worker, creates a task from that copy. An idempotency key ensures that a retry b
 With `throw=False`, the function means to continue beside its retry. That retry is a new task at once, as with other brokers.
 """
 
-from __future__ import annotations
-
 import logging
 import traceback
 from dataclasses import dataclass

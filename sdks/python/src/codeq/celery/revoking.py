@@ -1,7 +1,5 @@
 """Cancels the tasks that Celery revokes. Workers remember a revocation only until they restart, and a delayed task reaches none."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Adds the delayed tasks at the server to `inspect scheduled`. With other brokers, workers hold them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from typing import Any

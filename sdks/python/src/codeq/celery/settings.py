@@ -1,7 +1,5 @@
 """The URLs and the transport options of Celery's settings."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import logging

@@ -3,8 +3,6 @@
 Most tasks need no request: they start as soon as they are claimed, or their outcome arrives as soon as the start would.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A full server refuses such a task last. If it does, the task is *postponed*: it 
 the server accepts new tasks again. Holding the lease of its predecessor instead would keep the server full for ever.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import logging

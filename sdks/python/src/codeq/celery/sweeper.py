@@ -4,8 +4,6 @@ All workers of a queue see the same ends. A value with a short life lets one of 
 recorded. A third value holds the time up to which a queue is done, for the next worker that starts.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 import threading

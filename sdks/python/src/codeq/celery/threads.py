@@ -4,8 +4,6 @@ A greenlet stands still while a task computes, and its event loop would be visib
 between real threads, so such a thread shares only the locks of this module, and sockets.
 """
 
-from __future__ import annotations
-
 import _thread
 import asyncio
 import logging

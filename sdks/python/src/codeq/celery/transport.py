@@ -1,7 +1,5 @@
 """The transport and its channels. kombu's virtual transport supplies the exchanges, whose bindings exist only in this process."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import math

@@ -1,7 +1,5 @@
 """The server's values with an expiry, and its sets of them."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import logging

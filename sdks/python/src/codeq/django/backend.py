@@ -1,7 +1,5 @@
 """The backend: creates tasks and reads their results."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, cast
 

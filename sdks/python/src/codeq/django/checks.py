@@ -1,7 +1,5 @@
 """The system checks of a backend. The manual lists their ids."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 

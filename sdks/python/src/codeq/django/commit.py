@@ -1,7 +1,5 @@
 """Creates a task when the current transaction commits."""
 
-from __future__ import annotations
-
 import contextvars
 import logging
 from dataclasses import dataclass

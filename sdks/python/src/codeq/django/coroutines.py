@@ -3,8 +3,6 @@
 The coroutine has an event loop of its own, so it cannot block the worker's loop, which extends the leases.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

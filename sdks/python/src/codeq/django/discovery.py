@@ -1,7 +1,5 @@
 """Finds the tasks of a project: one by its path, or all in the modules `tasks` of the installed applications."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from importlib import import_module
 from types import ModuleType

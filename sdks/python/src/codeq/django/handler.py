@@ -1,7 +1,5 @@
 """Runs the tasks of Django in a worker of the SDK, which keeps the leases and looks after the database connections."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import inspect

@@ -1,7 +1,5 @@
 """The `OPTIONS` of a backend. Invalid ones raise `ImproperlyConfigured`."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from fnmatch import fnmatchcase

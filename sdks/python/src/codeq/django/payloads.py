@@ -5,8 +5,6 @@
 Only `task` is required. Stored tasks outlive a deployment, so this form must stay readable.
 """
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

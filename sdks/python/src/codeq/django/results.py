@@ -3,8 +3,6 @@
 The stored result of a call is `{"value": VALUE, "worker": NAME}`: the history has no process for an attempt that completes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any

@@ -3,8 +3,6 @@
 The limits are those that each server has. A server's settings can refuse more, such as the host of a webhook.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import ssl

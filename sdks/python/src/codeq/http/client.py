@@ -1,7 +1,5 @@
 """The transport that sends requests over HTTP, with the token, and reuses connections."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os

@@ -1,7 +1,5 @@
 """One connection to a server: opens it, writes requests and reads responses. Failures are `OSError`."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

@@ -4,8 +4,6 @@ A function may choose the token, and so the tenant, by the context or the thread
 no request gets its result for another caller.
 """
 
-from __future__ import annotations
-
 import contextvars
 import logging
 import math

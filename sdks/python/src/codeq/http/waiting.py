@@ -3,8 +3,6 @@
 Code that uses sockets is a generator of *steps*, so that it exists once for both ways.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

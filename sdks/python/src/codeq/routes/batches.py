@@ -1,7 +1,5 @@
 """Batches: tasks that depend on each other or have a common end."""
 
-from __future__ import annotations
-
 import functools
 import secrets
 from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence

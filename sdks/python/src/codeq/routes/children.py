@@ -4,8 +4,6 @@ The server recognises each child by its key or content. A request also has a key
 handler gave them. Version 0.4 recognises only that, and its batches have recorded it, so it must not change.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import logging

@@ -1,7 +1,5 @@
 """Tasks that have used up their attempts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Selects tasks in lists and in operations on many tasks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime

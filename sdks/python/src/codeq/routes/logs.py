@@ -1,7 +1,5 @@
 """The logs of a task as the server shows them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Operations on many tasks, which the server performs in the background."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from dataclasses import dataclass, field

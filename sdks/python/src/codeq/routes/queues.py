@@ -1,7 +1,5 @@
 """Queues: their numbers, pauses and policies. `docs/use/queue-policies.md` explains the fields of a policy."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The quotas and limits of tenants. Reading them needs the cluster role `viewer`, and setting them `operator`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ..calls import Flow

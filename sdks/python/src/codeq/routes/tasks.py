@@ -1,7 +1,5 @@
 """Reads, finds and changes tasks that exist. `Codeq` has these methods."""
 
-from __future__ import annotations
-
 import functools
 import math
 import time

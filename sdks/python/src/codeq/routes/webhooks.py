@@ -1,7 +1,5 @@
 """Results that their webhooks have not accepted."""
 
-from __future__ import annotations
-
 import functools
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The attempts that share a request: builds the request, and divides its answer. It does no input or output."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

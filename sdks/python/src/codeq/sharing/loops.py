@@ -1,7 +1,5 @@
 """Groups the attempts that begin in the same iteration of an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
 from functools import partial

@@ -1,7 +1,5 @@
 """Groups the attempts of threads that arrive while earlier requests are in flight. The threads may be greenlets."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time

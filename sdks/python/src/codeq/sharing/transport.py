@@ -1,7 +1,5 @@
 """The HTTP transport that lets attempts share a request."""
 
-from __future__ import annotations
-
 import ssl
 
 from ..calls import Answer, Attempt, Missed

@@ -1,7 +1,5 @@
 """The attempts of one run of a worker: from the claim, through the function, to the server's answer to the outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

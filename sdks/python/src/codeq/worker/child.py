@@ -1,7 +1,5 @@
 """A worker process: imports the application and runs one call at a time. Its supervisor keeps the leases."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

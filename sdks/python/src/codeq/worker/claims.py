@@ -4,8 +4,6 @@ A proxy need not pass on that a connection was closed, so an aborted claim can s
 therefore short, and a stop waits for their answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Treats the database connections of a task as Django treats those of a request."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import sys

@@ -1,7 +1,5 @@
 """The flags of the commands that start a worker."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """How a worker's process names itself to the server."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re

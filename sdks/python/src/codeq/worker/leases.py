@@ -4,8 +4,6 @@ A lease counts as lost if the server says so, or if it could not be extended wit
 until the time limit of its attempt needs no extension, so that limit ends it instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Sends the log lines of attempts: while their functions run, and before their outcomes. A failure never affects an outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

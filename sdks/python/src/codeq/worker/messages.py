@@ -1,7 +1,5 @@
 """The messages between the supervisor and a worker process: pickles, each after its length."""
 
-from __future__ import annotations
-
 import pickle
 import struct
 from dataclasses import dataclass

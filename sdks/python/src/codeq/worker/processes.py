@@ -4,8 +4,6 @@ A process runs one call at a time, so whatever happens to it concerns only the t
 not forked: they inherit no lock, thread or database connection, and import the application themselves.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

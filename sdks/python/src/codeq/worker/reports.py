@@ -1,7 +1,5 @@
 """Reports the outcomes of attempts. Those that arrive together, or during a request, share one request."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """What a worker needs from the place where its functions run."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Sets the declared schedules of an application while its worker runs."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -1,7 +1,5 @@
 """The options of a worker, checked and with their defaults."""
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass

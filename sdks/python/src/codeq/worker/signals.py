@@ -1,7 +1,5 @@
 """Handles SIGINT and SIGTERM in this process, but not in processes that a function forks."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

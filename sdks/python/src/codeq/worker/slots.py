@@ -1,7 +1,5 @@
 """The free slots of a worker."""
 
-from __future__ import annotations
-
 import asyncio
 
 from ..http.waiting import resolve

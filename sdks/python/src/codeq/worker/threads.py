@@ -1,7 +1,5 @@
 """Runs functions in the process of the worker: those with `async def` in its event loop, the others in threads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

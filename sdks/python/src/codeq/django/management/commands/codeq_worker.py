@@ -1,7 +1,5 @@
 """The command `manage.py codeq_worker`."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 
