@@ -3,22 +3,20 @@ package codeq
 import (
 	"context"
 	"errors"
-	"maps"
 	"net/http"
 	"runtime"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	// claimTasks and claimQueues are the server's default limits of tasks and queues in a claim.
-	claimTasks  = 10
-	claimQueues = 100
-	claimCalls  = 4
-	// largeClaimTasks is the limit for the header "Prefer: count", which older servers ignore.
+	// claimTasks is the limit of tasks in a claim without a backlog. Workers therefore share a small burst of tasks.
+	claimTasks = 10
+	// largeClaimTasks and claimQueues are the server's default limits of tasks and queues in a claim.
 	largeClaimTasks = 100
+	claimQueues     = 100
+	claimCalls      = 4
 	// claimWait is short because a stopping worker waits for the answers to its claims. If it closed their connections,
 	// it would lose the tasks in an answer that is under way, and they would stay leased.
 	claimWait = 2 * time.Second
@@ -177,7 +175,7 @@ func (w *Worker) takeSlots(ctx context.Context, size int) int {
 
 func (w *Worker) claimOnce(ctx, answers context.Context, count int, wait time.Duration) ([]*Task, error) {
 	queues := w.claims.groups[w.claims.turn.Add(1)%uint64(len(w.claims.groups))]
-	request := claimRequest{Queues: queues, Lease: seconds(w.lease), Wait: seconds(wait), Count: min(count, claimTasks), Instance: w.instance}
+	request := claimRequest{Queues: queues, Lease: seconds(w.lease), Wait: seconds(wait), Count: count, Instance: w.instance}
 	if len(queues) > 1 {
 		// No queue starves another one of the same priority.
 		request.Order = "priority"
@@ -185,10 +183,6 @@ func (w *Worker) claimOnce(ctx, answers context.Context, count int, wait time.Du
 	call := post(tasksPath+"/claim/batch", &request)
 	call.repeatable, call.ofWorker, call.retryFor, call.wait, call.answerUntil = false, true, claimRetry, wait, answers
 	call.header = w.claims.header
-	if count > claimTasks {
-		call.header = maps.Clone(call.header)
-		call.header["Prefer"] = "count=" + strconv.Itoa(count)
-	}
 	var claimed struct {
 		Tasks    []*Task   `json:"tasks"`
 		Warnings []Warning `json:"warnings"`

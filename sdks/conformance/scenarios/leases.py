@@ -1,5 +1,6 @@
 """Keeping leases, and interrupting handlers."""
 
+import json
 import time
 from collections import Counter
 from functools import partial
@@ -45,8 +46,8 @@ def large_claims(run: Run) -> None:
         until(partial(lambda own: len(own.events("started")) >= slots, subject), "each slot has a task")
         states = Counter(task["state"] for task in server.tasks(run.queue))
         expect_equal(states, Counter(LEASED=slots, READY=backlog - slots), "states")
-        preferences = [value for call in proxy.calls for name, value in call.headers.items() if name.lower() == "prefer"]
-        expect_timely(any(value.startswith("count=") for value in preferences), "no claim has asked for more than 10 tasks")
+        counts = [json.loads(call.body)["count"] for call in proxy.calls if "/claim/batch" in call.path]
+        expect_timely(max(counts) > 10, "no claim has asked for more than 10 tasks")
         subject.ask("stop", graceMs=0)
 
 

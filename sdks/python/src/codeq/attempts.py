@@ -19,9 +19,9 @@ from .task import Task
 from .version import USER_AGENT
 
 CLAIM_MAX = 10
-"""Default limit of the server for the tasks in a claim."""
+"""Limit of the tasks in a claim without a backlog. Workers therefore share a small burst of tasks."""
 LARGE_CLAIM_MAX = 100
-"""The same limit for the header `Prefer: count`, which older servers ignore."""
+"""The server's limit for the tasks in a claim."""
 CLAIM_RETRY = 2.0
 """Time in seconds for which a claim is tried at all servers before the worker reports an outage."""
 REPORT_RETRY = 120.0
@@ -130,15 +130,13 @@ def claim(
     calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int, wait: float, stop: asyncio.Event
 ) -> Flow[list[Task]]:
     """Claims up to `count` tasks; waits up to `wait` seconds for the first one. No attempt begins after `stop`."""
-    members: dict[str, object] = {"commands": queues, "count": min(count, CLAIM_MAX), "waitSeconds": wait}
+    members: dict[str, object] = {"commands": queues, "count": count, "waitSeconds": wait}
     members |= {"leaseSeconds": claimant.lease, "instance": claimant.instance}
     if len(queues) > 1:
         members["order"] = claimant.order
     if claimant.free_slots is not None:
         members["freeSlots"] = claimant.free_slots
     headers = {"User-Agent": f"{USER_AGENT} slots/{claimant.slots}", "Codeq-Worker": claimant.header}
-    if count > CLAIM_MAX:
-        headers["Prefer"] = f"count={count}"
     request = post(
         "tasks/claim/batch",
         dump(members),

@@ -9,9 +9,9 @@ import type { Claim, Keeper } from "./keeper.js";
 import type { Settings } from "./options.js";
 import type { Slots } from "./slots.js";
 
-/** Default limit of tasks in a claim on the server. */
+/** Limit of tasks in a claim without a backlog. Workers therefore share a small burst of tasks. */
 const CLAIM_MAX = 10;
-/** The same limit for the header `Prefer: count`, which older servers ignore. */
+/** Default limit of tasks in a claim on the server. */
 const LARGE_CLAIM_MAX = 100;
 /** Default limit of queues in a claim on the server. */
 const QUEUES_MAX = 100;
@@ -101,8 +101,7 @@ export class Claims {
     const waitMs = isAfterFailure ? 0 : this.#waitMs();
     const order = this.#worker.queues.length > 1 ? "priority" : undefined;
     const times = { leaseSeconds: leaseMs / 1000, waitSeconds: waitMs / 1000 };
-    const json = JSON.stringify({ commands, count: Math.min(count, CLAIM_MAX), order, instance, ...times });
-    return { json, waitMs, prefer: count > CLAIM_MAX ? `count=${count}` : undefined };
+    return { json: JSON.stringify({ commands, count, order, instance, ...times }), waitMs };
   }
 
   #waitMs(): number {

@@ -17,8 +17,6 @@ export interface Claim {
   /** The body of the request. */
   json: string;
   waitMs: number;
-  /** The header `Prefer`. */
-  prefer: string | undefined;
 }
 
 export interface KeeperSettings {
@@ -56,9 +54,9 @@ export class LocalKeeper implements Keeper {
   }
 
   /** Also returns the answer as JSON, which is the cheapest form in which to pass it to another thread. */
-  async claimWithText({ json, waitMs, prefer }: Claim): Promise<{ tasks: TaskRecord[]; text: Buffer }> {
+  async claimWithText({ json, waitMs }: Claim): Promise<{ tasks: TaskRecord[]; text: Buffer }> {
     const call = post("/v1/codeq/tasks/claim/batch", json, {
-      headers: prefer ? { ...this.#headers, prefer } : this.#headers,
+      headers: this.#headers,
       isIdempotent: false,
       isPatient: true,
       endsWithoutCapacity: true,

@@ -14,11 +14,11 @@ import java.util.function.Consumer;
 
 /** Claims as many tasks as there are free slots, until the worker stops or the server refuses the claim. */
 final class Claims {
-    /** The server's default limits of tasks and queues in a claim. */
+    /** The limit of tasks in a claim without a backlog. Workers therefore share a small burst of tasks. */
     private static final int TASKS = 10;
+    /** The server's default limits of tasks and queues in a claim. */
+    private static final int TASKS_MAX = 100;
     private static final int QUEUES = 100;
-    /** The limit of tasks for the header {@code Prefer: count}, which older servers ignore. */
-    private static final int PREFERRED_TASKS = 100;
     private static final int THREADS = 4;
     /**
      * Short because a stopping worker waits for the answers to its claims. If it closed their connections, it would
@@ -131,7 +131,7 @@ final class Claims {
                 slots.giveBack(count - tasks.size());
             }
             // Claims grow while they return full.
-            size = Math.max(TASKS, Math.min(tasks.size() == count ? 2 * count : tasks.size(), PREFERRED_TASKS));
+            size = Math.max(TASKS, Math.min(tasks.size() == count ? 2 * count : tasks.size(), TASKS_MAX));
             firstAnswer.countDown();
             tasks.forEach(begin);
             // Handlers that return at once free their slots for the next claim.
@@ -159,13 +159,10 @@ final class Claims {
         var queues = groups.get(Math.floorMod(turn.getAndIncrement(), groups.size()));
         // By priority, no queue starves another one of the same priority.
         var call = Call.post(Call.TASKS + "/claim/batch", Wire.object(
-                "commands", queues, "count", Math.min(count, TASKS), "leaseSeconds", NewTask.seconds(lease),
+                "commands", queues, "count", count, "leaseSeconds", NewTask.seconds(lease),
                 "waitSeconds", waitMs / 1000.0, "order", queues.size() > 1 ? "priority" : null, "instance", instance));
         call.once().ofWorker(hasWorked ? RETRY.toNanos() : 0).header("User-Agent", Identity.AGENT + " (" + slots.count + " slots)");
         call.header("Codeq-Worker", process);
-        if (count > TASKS) {
-            call.header("Prefer", "count=" + count);
-        }
         call.wait = TimeUnit.MILLISECONDS.toNanos(waitMs);
         call.isGivenUp = slots::isStopping;
         var answer = client.send(call, Wire.Tasks.class).value();
