@@ -72,8 +72,7 @@ func (c *Client) RedriveWith(ctx context.Context, id string, saved SavedStateRul
 type TaskRedrive struct {
 	// SavedState can clear the steps of the task.
 	SavedState SavedStateRule `json:"savedState,omitempty"`
-	// Force ignores unique keys, the order, the size limit and the state of the batch. If it is nil, the server's
-	// setting "defaults" decides.
+	// Force ignores unique keys, the order, the size limit and the state of the batch. Default: false.
 	Force *bool `json:"force,omitempty"`
 }
 

@@ -1,6 +1,6 @@
 package codeq_test
 
-// These tests cover the options that replace the server's setting "defaults" in one request.
+// These tests cover the options for full queues, redrives and intervals, and their defaults.
 
 import (
 	"context"
@@ -31,7 +31,8 @@ func TestFullQueueRefusesTheTasksOfABatch(t *testing.T) {
 	ctx, tasks, codes := context.Background(), batchTasks(queue, 1), make(chan codeq.Code, 4)
 	batch, options := codeq.NewBatch{Tasks: tasks, WhenFull: codeq.RefuseWhenFull}, codeq.AddOptions{WhenFull: codeq.RefuseWhenFull}
 	waiting := append(batchTasks(queue, 1, 2), batchTasks(queue+"-parent", 1)...)
-	open := must(client.CreateBatch(ctx, codeq.NewBatch{Tasks: waiting, Open: true, WhenFull: codeq.WaitWhenFull}))
+	open := must(client.CreateBatch(ctx, codeq.NewBatch{Tasks: waiting, Open: true}))
+	must(client.CreateBatch(ctx, codeq.NewBatch{Tasks: tasks, WhenFull: codeq.WaitWhenFull}))
 	codes <- codeOfCall(client.CreateBatch(ctx, batch))
 	codes <- codeOfCall(client.AddToBatchWith(ctx, open.ID, func(yield func(codeq.BatchTask) bool) { yield(tasks[0]) }, options))
 	start(t, client, codeq.Consume(queue+"-parent", func(ctx context.Context, _ any) error {
@@ -60,6 +61,7 @@ func TestRedriveKeepsOutcomesSkipsFullQueuesAndCanBeForced(t *testing.T) {
 	expect(t, "cancelled dependents", counts().Cancelled, 1)
 
 	must(client.CancelBatch(ctx, batch.ID))
+	expect(t, "by default", codeOfCall(client.Redrive(ctx, id)), "batch_sealed")
 	expect(t, "without force", codeOfCall(client.RedriveTask(ctx, id, codeq.TaskRedrive{Force: &no})), "batch_sealed")
 	filler := must(client.Create(ctx, queue, nil))
 	filter := codeq.Filter{Queues: []string{queue}, States: []codeq.State{codeq.Cancelled}}
@@ -69,12 +71,12 @@ func TestRedriveKeepsOutcomesSkipsFullQueuesAndCanBeForced(t *testing.T) {
 	expect(t, "with force", must(client.RedriveTask(ctx, id, codeq.TaskRedrive{Force: &yes})).State, codeq.Ready)
 }
 
-func TestIntervalCountsFromItsStartOrFrom1970(t *testing.T) {
+func TestIntervalCountsFromItsStart(t *testing.T) {
 	client, queue := realServer(t)
-	for hour, countsFromStart := range map[int]bool{14: true, 0: false} {
+	for _, hour := range []int{14, 0} {
 		schedule := must(client.SetSchedule(context.Background(), codeq.NewSchedule{
-			Name: fmt.Sprint("at-", hour), Interval: 24 * time.Hour, StartAt: time.Date(2100, 1, 1, 14, 0, 0, 0, time.UTC),
-			CountsFromStart: &countsFromStart, Task: codeq.NewTask{Queue: queue},
+			Name: fmt.Sprint("at-", hour), Interval: 24 * time.Hour, StartAt: time.Date(2100, 1, 1, hour, 0, 0, 0, time.UTC),
+			Task: codeq.NewTask{Queue: queue},
 		}))
 		expect(t, "hour", schedule.NextRuns[0].At.UTC().Hour(), hour)
 	}

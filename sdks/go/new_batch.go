@@ -35,8 +35,8 @@ type NewBatch struct {
 	WhenFull FullRule
 }
 
-// A RedriveRule is what a redrive in a batch does with the tasks and callbacks that followed from the failure. The
-// server's setting "defaults" selects the default.
+// A RedriveRule is what a redrive in a batch does with the tasks and callbacks that followed from the failure.
+// Default: [RepeatOnRedrive].
 type RedriveRule string
 
 // The rules for redrives in a batch.
@@ -45,8 +45,7 @@ const (
 	KeepOnRedrive   RedriveRule = "keep"   // they do not run again, and the batch creates each callback once
 )
 
-// A FullRule is what happens to tasks at [PolicyLimits.MaxPending] or at a quota. The server's setting "defaults"
-// selects the default.
+// A FullRule is what happens to tasks at [PolicyLimits.MaxPending] or at a quota. Default: [WaitWhenFull].
 type FullRule string
 
 // The rules for full queues.

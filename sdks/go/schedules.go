@@ -15,7 +15,7 @@ type NewSchedule struct {
 	Name string
 	// Cron is a cron expression, in TimeZone or else in UTC.
 	Cron, TimeZone string
-	// Interval is the time between two runs. It is an alternative to Cron.
+	// Interval is the time between two runs. It counts from StartAt, or else from 1970. It is an alternative to Cron.
 	Interval time.Duration
 	// Missed is what happens to runs that were due during an outage: "once", "all" or "skip". Default: "once".
 	Missed string
@@ -27,9 +27,6 @@ type NewSchedule struct {
 	Task NewTask
 	// Batch starts a batch with each run, to which its task can add. Overlap then covers the whole batch.
 	Batch bool
-	// CountsFromStart is whether Interval counts from StartAt instead of from 1970. If it is nil, the server's setting
-	// "defaults" decides.
-	CountsFromStart *bool
 }
 
 // A Schedule is a schedule as a server returned it.
@@ -67,16 +64,15 @@ func schedulePath(queue, name string) string {
 }
 
 type wireSchedule struct {
-	Cron            string     `json:"cron,omitempty"`
-	TimeZone        string     `json:"timeZone,omitempty"`
-	Interval        float64    `json:"intervalSeconds,omitempty"`
-	Missed          string     `json:"missed,omitempty"`
-	Overlap         string     `json:"overlap,omitempty"`
-	Batch           bool       `json:"batch,omitempty"`
-	StartAt         *time.Time `json:"startAt,omitempty"`
-	EndAt           *time.Time `json:"endAt,omitempty"`
-	Task            *wireTask  `json:"task"`
-	CountsFromStart *bool      `json:"countsFromStart,omitempty"`
+	Cron     string     `json:"cron,omitempty"`
+	TimeZone string     `json:"timeZone,omitempty"`
+	Interval float64    `json:"intervalSeconds,omitempty"`
+	Missed   string     `json:"missed,omitempty"`
+	Overlap  string     `json:"overlap,omitempty"`
+	Batch    bool       `json:"batch,omitempty"`
+	StartAt  *time.Time `json:"startAt,omitempty"`
+	EndAt    *time.Time `json:"endAt,omitempty"`
+	Task     *wireTask  `json:"task"`
 }
 
 func (s *NewSchedule) wire() (*wireSchedule, *Error) {
@@ -85,7 +81,7 @@ func (s *NewSchedule) wire() (*wireSchedule, *Error) {
 		return nil, fault
 	}
 	task.Queue = ""
-	wire := &wireSchedule{s.Cron, s.TimeZone, seconds(s.Interval), s.Missed, s.Overlap, s.Batch, nil, nil, task, s.CountsFromStart}
+	wire := &wireSchedule{s.Cron, s.TimeZone, seconds(s.Interval), s.Missed, s.Overlap, s.Batch, nil, nil, task}
 	if !s.StartAt.IsZero() {
 		wire.StartAt = &s.StartAt
 	}

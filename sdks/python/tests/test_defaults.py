@@ -1,4 +1,4 @@
-"""The options that replace the server's setting `defaults` in one request."""
+"""The options for full queues, redrives and intervals, and their defaults."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -27,7 +27,8 @@ def test_a_full_queue_refuses_the_tasks_of_a_batch(app: Codeq, monkeypatch: pyte
             with pytest.raises(Unavailable, match="queue_full"):
                 add([task], when_full="refuse")
 
-    batch = app.batches.create([parent.prepare(), task, task], is_open=True, when_full="wait")
+    batch = app.batches.create([parent.prepare(), task, task], is_open=True)
+    app.batches.create([task], when_full="wait")
     monkeypatch.setattr(parts, "TASKS_MAX", 1)
     with pytest.raises(Unavailable, match="queue_full"):
         app.batches.create([task], when_full="refuse")
@@ -53,8 +54,9 @@ def test_a_redrive_keeps_outcomes_skips_full_queues_and_can_be_forced(app: Codeq
     assert app.batches.get(batch.id).counts.cancelled == 1
 
     app.batches.cancel(batch.id)
-    with pytest.raises(Refused, match="batch_sealed"):
-        app.redrive(task.id, force=False)
+    for force in (None, False):
+        with pytest.raises(Refused, match="batch_sealed"):
+            app.redrive(task.id, force=force)
     filler = app.create(queue, 3)
     operation = app.retry_many(queue=queue, state="CANCELLED", force=True, when_full="refuse")
     until(lambda: app.operations.get(operation.id).state == "SUCCEEDED", "the operation has finished")
@@ -63,9 +65,15 @@ def test_a_redrive_keeps_outcomes_skips_full_queues_and_can_be_forced(app: Codeq
     assert app.redrive(task.id, force=True).state == "READY"
 
 
-@pytest.mark.parametrize(("counts_from_start", "hour"), [(True, 14), (False, 0)])
-def test_an_interval_counts_from_its_start_or_from_1970(app: Codeq, counts_from_start: bool, hour: int) -> None:
-    task, start = NewTask("python.interval", 1), datetime(2100, 1, 1, 14, tzinfo=UTC)
-    schedule = app.schedules.set(f"at-{hour}", task, every=86_400, start_at=start, counts_from_start=counts_from_start)
+@pytest.mark.parametrize("hour", [14, 0])
+def test_an_interval_counts_from_its_start(app: Codeq, hour: int) -> None:
+    task, start = NewTask("python.interval", 1), datetime(2100, 1, 1, hour, tzinfo=UTC)
+    schedule = app.schedules.set(f"at-{hour}", task, every=86_400, start_at=start)
     app.schedules.delete(task.queue, schedule.name)
-    assert schedule.next_runs[0].at.hour == hour
+    assert schedule.next_runs[0].at == start
+
+
+@pytest.mark.parametrize("method", ["set", "declare"])
+def test_counts_from_start_is_refused(app: Codeq, method: str) -> None:
+    with pytest.raises(TypeError, match="start_at on a multiple of the interval"):
+        getattr(app.schedules, method)("daily", NewTask("python.interval", 1), every=86_400, counts_from_start=False)

@@ -52,7 +52,7 @@ export type RoomLimit = "maxPending" | "maxTasks" | "maxBytes";
 
 /**
  * What happens to tasks at a `RoomLimit`. With `wait`, they wait for free capacity. With `refuse`, the server refuses new
- * tasks with status 429, and a bulk redrive skips a task. The server's setting `defaults` selects the default.
+ * tasks with status 429, and a bulk redrive skips a task. Default: `wait`.
  */
 export type WhenFull = "wait" | "refuse";
 

@@ -1,4 +1,4 @@
-/** The options that replace the server's setting `defaults` in one request. */
+/** The options for full queues, redrives and intervals, and their defaults. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
@@ -21,7 +21,8 @@ test("a full queue refuses the tasks of a batch", async () => {
   await using codeq = await connect("full");
   const task = { queue: "full", payload: 1 };
   const [refuse, full] = [{ whenFull: "refuse" }, { code: "queue_full" }] as const;
-  const { batchId } = await codeq.batches.create([{ queue: "parent", payload: 1 }, task, task], { open: true, whenFull: "wait" });
+  const { batchId } = await codeq.batches.create([{ queue: "parent", payload: 1 }, task, task], { open: true });
+  await codeq.batches.create([task], { whenFull: "wait" });
   await assert.rejects(codeq.batches.create([task], refuse), full);
   await assert.rejects(codeq.batches.addInParts(batchId, [task], refuse), full);
   const firstPart = Array.from({ length: 4 }, () => ({ queue: "other", payload: "x".repeat(900_000) }));
@@ -49,7 +50,7 @@ test("a redrive keeps outcomes, skips full queues and can be forced", async () =
   assert.equal((await counts()).cancelled, 1);
 
   await codeq.batches.cancel(batchId);
-  await assert.rejects(codeq.redrive(id, { force: false }), { code: "batch_sealed" });
+  for (const options of [{}, { force: false }]) await assert.rejects(codeq.redrive(id, options), { code: "batch_sealed" });
   const filler = await codeq.create("forced", 3);
   const { operationId } = await codeq.retryMany({ queue: "forced", state: "CANCELLED" }, { force: true, whenFull: "refuse" });
   assert.deepEqual((await codeq.operations.wait(operationId)).skippedBy, { full: 1 });
@@ -57,11 +58,15 @@ test("a redrive keeps outcomes, skips full queues and can be forced", async () =
   assert.equal((await codeq.redrive(id, { force: true })).state, "READY");
 });
 
-test("an interval counts from its start or from 1970", async () => {
+test("an interval counts from its start, and countsFromStart is refused", async () => {
   await using codeq = await connect("interval");
-  for (const [countsFromStart, hour] of [[true, 14], [false, 0]] as const) {
-    const options = { intervalMs: 86_400_000, startAt: new Date("2100-01-01T14:00:00Z"), countsFromStart };
+  for (const hour of [14, 0]) {
+    const options = { intervalMs: 86_400_000, startAt: new Date(Date.UTC(2100, 0, 1, hour)) };
     const { nextRuns } = await codeq.schedules.set("interval", `at-${hour}`, 1, options);
-    assert.equal(new Date(nextRuns[0]!.at).getUTCHours(), hour);
+    assert.deepEqual(new Date(nextRuns[0]!.at), options.startAt);
   }
+  const schedule = { queue: "interval", name: "daily", payload: 1, intervalMs: 86_400_000, countsFromStart: false };
+  const refusal = { field: "countsFromStart", message: /multiple of the interval/ };
+  await assert.rejects(codeq.schedules.set("interval", "daily", 1, schedule), refusal);
+  assert.throws(() => codeq.worker({ interval: () => 1 }, { owner: "shop", schedules: [schedule] }), refusal);
 });

@@ -37,7 +37,7 @@ SavedState = Literal["keep", "clear"]
 
 
 OnRedrive = Literal["repeat", "keep"]
-"""What a redrive in a batch does. The server's setting `defaults` selects the default.
+"""What a redrive in a batch does. Default: `repeat`.
 
 - `repeat`: it also repeats the tasks and callbacks that followed from the failure.
 - `keep`: it repeats none of them, and the batch creates each callback once.
@@ -45,7 +45,7 @@ OnRedrive = Literal["repeat", "keep"]
 
 
 WhenFull = Literal["wait", "refuse"]
-"""What happens to tasks at `max_pending` or at a quota. The server's setting `defaults` selects the default.
+"""What happens to tasks at `max_pending` or at a quota. Default: `wait`.
 
 - `wait`: they wait for free capacity.
 - `refuse`: the server refuses new tasks with status 429, and a bulk redrive skips a task.

@@ -53,7 +53,7 @@ export interface BatchOptions<H = Handlers> {
   idempotencyKey?: string;
   /**
    * With `repeat`, a redrive also repeats the tasks and callbacks that followed from the failure. With `keep`, it does not.
-   * Child batches follow their parent. The server's setting `defaults` selects the default.
+   * Child batches follow their parent. Default: `repeat`.
    */
   onRedrive?: "repeat" | "keep";
   /** Applies to the tasks of this call. */

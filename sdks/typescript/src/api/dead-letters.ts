@@ -15,10 +15,7 @@ export interface RedriveOptions {
   priority?: number;
   /** What happens to the saved steps. By default, only a changed payload clears them. */
   savedState?: "keep" | "clear";
-  /**
-   * Ignores unique keys, the order, the size limit and the state of the batch. The server's setting `defaults` selects
-   * the default.
-   */
+  /** Ignores unique keys, the order, the size limit and the state of the batch. Default: false. */
   force?: boolean;
 }
 

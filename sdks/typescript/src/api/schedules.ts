@@ -14,10 +14,8 @@ export type ScheduleOptions = ({ cron: string; timeZone?: string } | { intervalM
   overlap?: "allow" | "skip";
   /** Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
   batch?: boolean;
-  /** No run is earlier. */
+  /** No run is earlier. The interval counts from this time, or without it from 1970. */
   startAt?: Date;
-  /** Whether the interval counts from `startAt` instead of from 1970. The server's setting `defaults` selects the default. */
-  countsFromStart?: boolean;
   /** No run is later. */
   endAt?: Date;
   /** Options of each task. */
@@ -75,7 +73,6 @@ const OPTIONS = {
   overlap: true,
   batch: true,
   startAt: true,
-  countsFromStart: true,
   endAt: true,
   task: true,
 };
@@ -87,6 +84,7 @@ const MISTAKES = {
   timezone: "timeZone",
   startDate: "startAt",
   endDate: "endAt",
+  countsFromStart: "only startAt, on a multiple of the interval if the runs must count from 1970",
 };
 
 export class Schedules<H = Handlers> {
@@ -168,12 +166,12 @@ export function declarationOf(owner: string, schedules: readonly DeclaredSchedul
 function scheduleJson(fields: object, schedule: DeclaredSchedule, settings: JsonSettings): string {
   checkNamesStrictly(schedule, { ...OPTIONS, queue: true, name: true, payload: true }, MISTAKES);
   const { cron, timeZone, intervalMs }: { cron?: string; timeZone?: string; intervalMs?: number } = schedule;
-  const { missed = "once", overlap, startAt, countsFromStart, endAt } = schedule;
+  const { missed = "once", overlap, startAt, endAt } = schedule;
   checkDate("startAt", startAt, "invalid_schedule");
   checkDate("endAt", endAt, "invalid_schedule");
   const intervalSeconds = seconds("intervalMs", intervalMs, 1_000);
   // A server before 0.5 refuses the member, even if it is false.
   const batch = schedule.batch === false ? undefined : schedule.batch;
-  const rest = JSON.stringify({ ...fields, cron, timeZone, intervalSeconds, missed, overlap, batch, startAt, countsFromStart, endAt });
+  const rest = JSON.stringify({ ...fields, cron, timeZone, intervalSeconds, missed, overlap, batch, startAt, endAt });
   return withMember(rest, "task", withPayload(taskFields(schedule.task ?? {}), schedule.payload, settings));
 }

@@ -42,9 +42,7 @@ class Timing(TypedDict, total=False):
     batch: bool
     """Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch."""
     start_at: datetime
-    """No run is earlier."""
-    counts_from_start: bool
-    """Whether `every` counts from `start_at` instead of from 1970. The server's setting `defaults` selects the default."""
+    """No run is earlier. `every` counts from this time, or without it from 1970."""
     end_at: datetime
     """No run is later."""
 
@@ -182,6 +180,8 @@ class Schedules(Routes):
 
 
 def _members(task: NewTask, timing: Timing) -> dict[str, object]:
+    if "counts_from_start" in timing:
+        raise TypeError("remove counts_from_start; to count from 1970, give a start_at on a multiple of the interval")
     if unknown := timing.keys() - Timing.__annotations__.keys():
         raise TypeError(f"unknown argument {unknown.pop()!r}; a schedule takes {', '.join(Timing.__annotations__)}")
     if ("cron" in timing) == ("every" in timing):
@@ -189,8 +189,7 @@ def _members(task: NewTask, timing: Timing) -> dict[str, object]:
     members = task.members()
     del members["command"]
     every = seconds(timing["every"]) if "every" in timing else None
-    interval = {"intervalSeconds": every, "countsFromStart": timing.get("counts_from_start")}
-    times = {"cron": timing.get("cron"), "timeZone": timing.get("time_zone"), **interval}
+    times = {"cron": timing.get("cron"), "timeZone": timing.get("time_zone"), "intervalSeconds": every}
     bounds = {"startAt": timing.get("start_at"), "endAt": timing.get("end_at")}
     period = {name: timestamp(time) for name, time in bounds.items() if time is not None}
     schedule = {"task": members, "missed": timing.get("missed"), "overlap": timing.get("overlap"), **times, **period}

@@ -162,8 +162,7 @@ class Tasks(Routes):
     ) -> Flow[Task]:
         """Puts a task that has ended back into its queue.
 
-        `force` ignores unique keys, the order, the size limit and the state of the batch. The server's setting
-        `defaults` selects its default.
+        `force` ignores unique keys, the order, the size limit and the state of the batch. It is off by default.
         """
         members = operations.redrive_members(delay, keep_attempts, saved_state, priority, force) | {"payload": payload}
         return Task.parse((yield from self._send("POST", path("tasks", task, "redrive"), members, is_idempotent=False)))

@@ -14,8 +14,8 @@ import java.util.stream.Stream;
  */
 public final class NewBatch {
     /**
-     * What a redrive does with the tasks and callbacks that followed from the failure. The server's setting
-     * {@code defaults} selects the default.
+     * What a redrive does with the tasks and callbacks that followed from the failure.
+     * The default is {@link #REPEAT}.
      */
     public enum OnRedrive {
         /** They run again. */

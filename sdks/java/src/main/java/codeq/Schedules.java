@@ -62,18 +62,9 @@ public final class Schedules {
             return this;
         }
 
-        /** Sets the time before which the schedule does not run. */
+        /** Sets the time before which the schedule does not run. An interval counts from it, or else from 1970. */
         public Times startAt(Instant time) {
             wire.put("startAt", time.toString());
-            return this;
-        }
-
-        /**
-         * Sets whether the interval counts from {@link #startAt} instead of from 1970. The server's setting
-         * {@code defaults} selects the default.
-         */
-        public Times countsFromStart(boolean countsFromStart) {
-            wire.put("countsFromStart", countsFromStart);
             return this;
         }
 

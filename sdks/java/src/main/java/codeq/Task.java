@@ -472,7 +472,7 @@ public final class Task {
     }
 
     /**
-     * Redrives the task with or without force. Otherwise, the server's setting {@code defaults} decides.
+     * Redrives the task with or without force. The other forms of this method use no force.
      *
      * @param rule the rule for the saved state, or null
      * @param isForced whether to ignore unique keys, the order, the size limit and the state of the batch

@@ -2,10 +2,7 @@ package codeq;
 
 import java.util.Locale;
 
-/**
- * What happens to tasks at {@code maxPending} or at a quota. The server's setting {@code defaults} selects the
- * default.
- */
+/** What happens to tasks at {@code maxPending} or at a quota. The default is {@link #WAIT}. */
 public enum WhenFull {
     /** The tasks wait for free capacity. */
     WAIT,

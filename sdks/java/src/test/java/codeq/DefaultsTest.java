@@ -15,9 +15,9 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
-/** Tests of the options that replace the server's setting {@code defaults} in one request. */
+/** Tests of the options for full queues, redrives and intervals, and their defaults. */
 @EnabledIfEnvironmentVariable(named = "CODEQ_PROGRAM", matches = ".+")
 @EnabledIfEnvironmentVariable(named = "CODEQ_ENDPOINTS", matches = ".+")
 @Timeout(600)
@@ -45,7 +45,8 @@ class DefaultsTest {
     @Test
     void refusesTheTasksOfABatchAtAFullQueue() throws Exception {
         var waiting = new NewBatch().task(NewTask.of(queue + "-parent", 1)).task(task).task(task);
-        var id = batches.create(waiting.open().whenFull(WhenFull.WAIT)).id();
+        var id = batches.create(waiting.open()).id();
+        batches.create(new NewBatch().task(task).whenFull(WhenFull.WAIT));
         var refused = new NewBatch().task(task).whenFull(WhenFull.REFUSE);
         assertRefused("queue_full", () -> batches.create(refused));
         assertRefused("queue_full", () -> batches.add(id, refused));
@@ -68,6 +69,7 @@ class DefaultsTest {
         assertEquals(1, batches.get(id).counts().cancelled());
 
         batches.cancel(id);
+        assertRefused("batch_sealed", first::redrive);
         assertRefused("batch_sealed", () -> first.redrive(null, false));
         var filler = codeq.create(task);
         var retry = codeq.retryAll(TaskFilter.queues(queue).ids(first.id()).states(TaskState.CANCELLED));
@@ -78,9 +80,9 @@ class DefaultsTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"true, 2100-01-01T14:00:00Z", "false, 2100-01-02T00:00:00Z"})
-    void countsAnIntervalFromItsStartOrFrom1970(boolean countsFromStart, Instant first) {
-        var times = Schedules.Times.every(Duration.ofDays(1)).startAt(Instant.parse("2100-01-01T14:00:00Z"));
-        assertEquals(first, codeq.schedules().set("daily", times.countsFromStart(countsFromStart), task).nextRuns().get(0).at());
+    @ValueSource(strings = {"2100-01-01T14:00:00Z", "2100-01-01T00:00:00Z"})
+    void countsAnIntervalFromItsStart(Instant start) {
+        var times = Schedules.Times.every(Duration.ofDays(1)).startAt(start);
+        assertEquals(start, codeq.schedules().set("daily", times, task).nextRuns().get(0).at());
     }
 }
