@@ -15,7 +15,7 @@ const WAIT_MAX_MS = 86_400_000;
 const JITTER_MS = 2000;
 
 /** The answers of a server that has nothing to renew, or no single sign-on. */
-const NOT_RENEWABLE = ["missing_credentials", "route_not_found", "method_not_allowed", "origin_not_allowed"];
+const NOT_RENEWABLE = ["missing_credentials", "route_not_found", "origin_not_allowed"];
 
 /** Why the session has ended, unless the user has signed out. */
 export const endedBy = signal<Problem | undefined>();

@@ -95,7 +95,7 @@ type BatchResult struct {
 	Error    string `json:"error"`
 	// Skipped reports whether the batch continues without the task. Its state is [Cancelled].
 	Skipped bool `json:"skipped"`
-	// Queue is empty for a child batch, and with a server before 0.6.
+	// Queue is empty for a child batch.
 	Queue string `json:"command"`
 	// Parent is the number of the task that has added it, or nil.
 	Parent *int `json:"parent"`
@@ -129,18 +129,13 @@ func (c *Client) AllBatchResults(ctx context.Context, id string) func(yield func
 }
 
 // AllBatchResultsOf is [Client.AllBatchResults] with only the tasks of queues, and without child batches. It fails
-// without a queue, and with a server before 0.6.
+// without a queue.
 func (c *Client) AllBatchResultsOf(ctx context.Context, id string, queues ...string) func(yield func(BatchResult, error) bool) {
 	return allPages(func(paging Paging) (*Page[BatchResult], error) {
 		if len(queues) == 0 || slices.Contains(queues, "") {
 			return nil, invalid("invalid queues %q: name the queues whose results you want", queues)
 		}
-		page, err := list[BatchResult](ctx, c, batchPath(id, "/results"), "results", query{"command": queues}, paging)
-		if err == nil && slices.ContainsFunc(page.Items, func(row BatchResult) bool { return row.Queue == "" }) {
-			text := "the server cannot select results by queue; this needs codeq 0.6"
-			return nil, &Error{Code: invalidFilter, Message: text, Definite: true, Field: "command"}
-		}
-		return page, err
+		return list[BatchResult](ctx, c, batchPath(id, "/results"), "results", query{"command": queues}, paging)
 	})
 }
 

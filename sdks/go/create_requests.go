@@ -11,7 +11,7 @@ import (
 // encoded is JSON that the client has written. It is sent as it is, whereas encoding/json parses a RawMessage again.
 type encoded []byte
 
-// minimalAnswer asks the server not to repeat payloads and results. Servers before 0.6 ignore it.
+// minimalAnswer asks the server not to repeat payloads and results.
 var minimalAnswer = map[string]string{"Prefer": "return=minimal"}
 
 // encode writes a task as JSON. It inserts the payload afterwards, so that encoding/json does not parse it again.

@@ -2,11 +2,9 @@ package codeq
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 )
 
@@ -61,8 +59,7 @@ func (c *Client) declare(
 }
 
 // Schedules makes the worker declare the schedules of an owner at its start and for as long as it runs; see
-// [Client.DeclareSchedules]. Options with the same owner form one list. The worker logs failures and tries again. If
-// the server is older than 0.5.0, it sets each schedule once and deletes none.
+// [Client.DeclareSchedules]. Options with the same owner form one list. The worker logs failures and tries again.
 func Schedules(owner string, schedules ...NewSchedule) WorkerOption {
 	return func(w *Worker) { w.schedules[owner] = append(w.schedules[owner], schedules...) }
 }
@@ -70,24 +67,11 @@ func Schedules(owner string, schedules ...NewSchedule) WorkerOption {
 // keepDeclared repeats a declaration until ctx ends.
 func (w *Worker) keepDeclared(ctx context.Context, owner string, schedules []NewSchedule) {
 	log := w.log.With("owner", owner)
-	unset, hasWarned := slices.Clone(schedules), false
 	for wait := time.Duration(0); sleep(ctx, wait); {
 		wait = min(max(2*wait, firstRenewal), longestRenewal)
 		switch answer, err := w.client.declare(ctx, owner, schedules, eachOnce); {
 		case err == nil:
-			unset, wait = nil, max(duration(answer.RenewAfterSeconds), firstRenewal)
-		case errors.Is(err, routeNotFound) || errors.Is(err, methodNotAllowed) || errors.Is(err, upgradeInProgress):
-			if !hasWarned {
-				hasWarned = true
-				log.Warn("the server is too old for owners of schedules; removed schedules keep running", "error", err)
-			}
-			unset = slices.DeleteFunc(unset, func(schedule NewSchedule) bool {
-				_, err := w.client.SetSchedule(ctx, schedule)
-				if err != nil && ctx.Err() == nil {
-					log.Error("cannot set a schedule", "name", schedule.Name, "error", err)
-				}
-				return err == nil
-			})
+			wait = max(duration(answer.RenewAfterSeconds), firstRenewal)
 		case ctx.Err() == nil:
 			log.Error("cannot declare the schedules", "error", err)
 		}

@@ -31,18 +31,13 @@ func TestDeclarationsReplaceEachOther(t *testing.T) {
 	expect(t, "after an empty list", len(must(client.Schedules(ctx, queue, codeq.Paging{})).Items), 0)
 }
 
-// TestWorkerDeclaresThroughAnUpgrade refuses two declarations and accepts the later ones.
-func TestWorkerDeclaresThroughAnUpgrade(t *testing.T) {
+// TestWorkerRepeatsARefusedDeclaration refuses two declarations and accepts the later ones.
+func TestWorkerRepeatsARefusedDeclaration(t *testing.T) {
 	t.Parallel()
 	for _, each := range []struct {
-		status              int
-		code, requests, log string
-		lines               int
-	}{
-		{404, "route_not_found", "shop a b shop shop shop", "too old", 1},
-		{503, "upgrade_in_progress", "shop a b shop shop shop", "too old", 1},
-		{403, "missing_scope", "shop shop shop shop", "cannot declare", 2},
-	} {
+		status int
+		code   string
+	}{{503, "upgrade_in_progress"}, {403, "missing_scope"}} {
 		t.Run(each.code, func(t *testing.T) {
 			t.Parallel()
 			var declarations atomic.Int32
@@ -52,8 +47,7 @@ func TestWorkerDeclaresThroughAnUpgrade(t *testing.T) {
 					pass()
 					return
 				}
-				name := path.Base(request.URL.Path)
-				if requests <- name; name == "shop" && declarations.Add(1) <= 2 {
+				if requests <- path.Base(request.URL.Path); declarations.Add(1) <= 2 {
 					http.Error(writer, fmt.Sprintf(`{"code":%q,"definite":true}`, each.code), each.status)
 				} else {
 					fmt.Fprint(writer, `{"renewAfterSeconds":1}`)
@@ -63,11 +57,11 @@ func TestWorkerDeclaresThroughAnUpgrade(t *testing.T) {
 			worker := start(t, client, codeq.Handle("mail", send),
 				codeq.Logger(slog.New(slog.NewTextHandler(&log, nil))),
 				codeq.Schedules("shop", hourly("mail", "a"), hourly("mail", "b")))
-			for expected := range strings.FieldsSeq(each.requests) {
-				expect(t, "request", <-requests, expected)
+			for range 4 {
+				expect(t, "request", <-requests, "shop")
 			}
 			worker.Shutdown(context.Background())
-			expect(t, log.String(), strings.Count(log.String(), each.log), each.lines)
+			expect(t, log.String(), strings.Count(log.String(), "cannot declare"), 2)
 		})
 	}
 }

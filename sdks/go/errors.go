@@ -37,21 +37,16 @@ const (
 	StateTooLarge       Code = "state_too_large"
 	TaskNotFound        Code = "task_not_found"
 
-	batchTooLarge  Code = "batch_too_large"
-	invalidFilter  Code = "invalid_filter"
-	leaseLost      Code = "lease_lost"
-	notInProgress  Code = "not_in_progress"
-	notOwner       Code = "not_owner"
-	queueFull      Code = "queue_full"
-	resultNotFound Code = "result_not_found"
-	resultTooLarge Code = "result_too_large"
-	tooManyWaiters Code = "too_many_waiters"
-	workerDraining Code = "worker_draining"
-
-	methodNotAllowed  Code = "method_not_allowed"
-	routeNotFound     Code = "route_not_found"
-	sequenceSettled   Code = "sequence_settled"
-	upgradeInProgress Code = "upgrade_in_progress"
+	batchTooLarge   Code = "batch_too_large"
+	leaseLost       Code = "lease_lost"
+	notInProgress   Code = "not_in_progress"
+	notOwner        Code = "not_owner"
+	queueFull       Code = "queue_full"
+	resultNotFound  Code = "result_not_found"
+	resultTooLarge  Code = "result_too_large"
+	sequenceSettled Code = "sequence_settled"
+	tooManyWaiters  Code = "too_many_waiters"
+	workerDraining  Code = "worker_draining"
 )
 
 // Error returns the code, so that a Code can be the target of [errors.Is].

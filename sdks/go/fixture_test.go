@@ -38,7 +38,7 @@ func TestFixtureAdvancesTheClock(t *testing.T) {
 
 func TestFixtureWithoutTheProgram(t *testing.T) {
 	missing := codeqtest.Program(filepath.Join(t.TempDir(), "codeq"))
-	expectFatal(t, "needs codeq 0.5.0", func(t testing.TB) { codeqtest.StartServer(t, missing) })
+	expectFatal(t, "needs codeq 0.7", func(t testing.TB) { codeqtest.StartServer(t, missing) })
 }
 
 // A panickingTest turns fatal errors into panics.

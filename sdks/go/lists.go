@@ -166,7 +166,7 @@ func (f Filter) query() query {
 		}
 	}
 	if isEmptyList(f.Queues) || isEmptyList(f.States) || isEmptyList(f.ids) {
-		// A URL cannot contain an empty list, and servers up to 0.5.0 ignore one in a body. No task meets this condition.
+		// A URL cannot contain an empty list. No task meets this condition.
 		parameters["createdBefore"] = []string{"1970-01-01T00:00:00Z"}
 	}
 	return parameters

@@ -150,7 +150,7 @@ func TestFailedLogsChangeNoOutcome(t *testing.T) {
 		}
 	}
 	for name, answer := range map[string]func(http.ResponseWriter, *http.Request){
-		"old server": refuse(404, "route_not_found"), "no space": refuse(507, "no_space"), "proxy": http.NotFound,
+		"no permission": refuse(403, "missing_scope"), "no space": refuse(507, "no_space"), "proxy": http.NotFound,
 		"no answer": func(_ http.ResponseWriter, request *http.Request) { <-request.Context().Done() },
 	} {
 		t.Run(name, func(t *testing.T) {

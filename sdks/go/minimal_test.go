@@ -14,16 +14,10 @@ import (
 
 // An echoCounter counts the answers that repeat the word "marked" of their request.
 type echoCounter struct {
-	// isOlder makes the server behave like one that ignores the header Prefer.
-	isOlder bool
-	echoes  atomic.Int32
+	echoes atomic.Int32
 }
 
 func (e *echoCounter) RoundTrip(request *http.Request) (*http.Response, error) {
-	if e.isOlder {
-		request = request.Clone(request.Context())
-		request.Header.Del("Prefer")
-	}
 	sent := must(io.ReadAll(must(request.GetBody())))
 	response, err := http.DefaultTransport.RoundTrip(request)
 	if err != nil || !bytes.Contains(sent, []byte("marked")) {
@@ -40,12 +34,10 @@ func (e *echoCounter) RoundTrip(request *http.Request) (*http.Response, error) {
 
 func TestMinimalAnswersGiveWholeTasks(t *testing.T) {
 	_, queue := realServer(t)
-	for isOlder, echoes := range map[bool]int32{false: 0, true: 2} {
-		counter := &echoCounter{isOlder: isOlder}
-		client := codeq.New(codeq.Transport(counter))
-		one := mustCreate(t, client, queue, "marked")
-		many := must(client.CreateMany(context.Background(), []codeq.NewTask{{Queue: queue, Payload: "marked"}, {Queue: queue}}))
-		expect(t, "payloads", fmt.Sprintf("%s %s %s", one.Payload, many[0].Payload, many[1].Payload), `"marked" "marked" null`)
-		expect(t, "answers with a payload", counter.echoes.Load(), echoes)
-	}
+	counter := &echoCounter{}
+	client := codeq.New(codeq.Transport(counter))
+	one := mustCreate(t, client, queue, "marked")
+	many := must(client.CreateMany(context.Background(), []codeq.NewTask{{Queue: queue, Payload: "marked"}, {Queue: queue}}))
+	expect(t, "payloads", fmt.Sprintf("%s %s %s", one.Payload, many[0].Payload, many[1].Payload), `"marked" "marked" null`)
+	expect(t, "answers with a payload", counter.echoes.Load(), 0)
 }

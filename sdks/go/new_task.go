@@ -51,8 +51,7 @@ const (
 	UntilEnded KeyBinding = "untilEnded"
 	// Replace does the same, but a new task replaces one that still waits. While the task runs, a new one is discarded.
 	Replace KeyBinding = "replace"
-	// Debounce is like Replace, but while the task runs, a new one waits for it. The key is also the ordering key. It
-	// needs a server of version 0.6.
+	// Debounce is like Replace, but while the task runs, a new one waits for it. The key is also the ordering key.
 	Debounce KeyBinding = "debounce"
 )
 

@@ -23,7 +23,7 @@ type occurrences struct {
 	// before contains for each list how often earlier ones had its contents, or nil if the list has no numbers.
 	before map[string]map[content]int
 	// isNeeded is false while all lists are short and have no keys. The server then keeps equal tasks apart itself, and
-	// the requests have the bytes by which version 0.4 recognises them.
+	// the requests keep the bytes whose digest stored batches have recorded.
 	isNeeded bool
 }
 

@@ -79,8 +79,7 @@ type QueuePolicy struct {
 
 func policyPath(queue string) string { return "/v1/codeq/admin/topics/" + url.PathEscape(queue) }
 
-// SetPolicy replaces the policy of a queue. Servers before 0.4.0 require PriorityTiers, MaxAttempts and
-// DeadLetterTopic.
+// SetPolicy replaces the policy of a queue.
 func (c *Client) SetPolicy(ctx context.Context, queue string, policy Policy) (*QueuePolicy, error) {
 	return fetch[QueuePolicy](ctx, c, write(http.MethodPut, policyPath(queue), policy))
 }

@@ -3,7 +3,6 @@ package codeq_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"net/http"
@@ -45,16 +44,4 @@ func TestSupersededDeclarationWarns(t *testing.T) {
 		printed := printedBy(func() { must(client.DeclareSchedules(context.Background(), "shop")) })
 		expect(t, printed, strings.Contains(printed, "the schedules are unchanged"), !inEffect)
 	}
-}
-
-func TestIgnoredFilterOfResultsFails(t *testing.T) {
-	_, client := intercepted(t, func(writer http.ResponseWriter, _ *http.Request, _ string, _ func()) {
-		fmt.Fprint(writer, `{"results":[{"number":0,"state":"COMPLETED"}]}`)
-	})
-	var failure error
-	client.AllBatchResultsOf(context.Background(), "batch", "part")(func(_ codeq.BatchResult, err error) bool {
-		failure = err
-		return false
-	})
-	expect(t, fmt.Sprint(failure), errors.Is(failure, codeq.Code("invalid_filter")), true)
 }

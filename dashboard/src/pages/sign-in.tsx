@@ -19,7 +19,7 @@ export function SignIn({ onSignIn, failure }: Props): JSX.Element {
   const [busy, setBusy] = useState<"token" | "provider" | undefined>();
   const [offer, setOffer] = useState<{ issuer?: string | undefined }>();
   useEffect(() => {
-    // A node of an earlier release lacks the route, and tokens still work.
+    // If the request fails, the form for a token is still shown.
     readIssuer().then(
       (issuer) => setOffer({ issuer }),
       () => setOffer({}),

@@ -147,12 +147,12 @@ export interface Process {
 const SLOTS = 4;
 
 const PROCESSES: Record<string, Process> = {
-  "mailer-1": { instance: "mail-1:4711", agent: "codeq-python/0.4.0", slots: SLOTS },
-  "mailer-2": { instance: "mail-2:3802", agent: "codeq-python/0.4.0", slots: SLOTS },
-  "renderer-1": { instance: "web-1:918", agent: "codeq-typescript/0.4.0", slots: SLOTS },
-  "media-gpu-1": { instance: "gpu-1:2210", agent: "codeq-go/0.4.0", slots: SLOTS },
-  "sync-1": { instance: "web-1:1377", agent: "codeq-java/0.4.0", slots: SLOTS },
-  "hooks-1": { instance: "web-2:655", agent: "codeq-rust/0.4.0", slots: SLOTS },
+  "mailer-1": { instance: "mail-1:4711", agent: "codeq-python/0.7.0", slots: SLOTS },
+  "mailer-2": { instance: "mail-2:3802", agent: "codeq-python/0.7.0", slots: SLOTS },
+  "renderer-1": { instance: "web-1:918", agent: "codeq-typescript/0.7.0", slots: SLOTS },
+  "media-gpu-1": { instance: "gpu-1:2210", agent: "codeq-go/0.7.0", slots: SLOTS },
+  "sync-1": { instance: "web-1:1377", agent: "codeq-java/0.7.0", slots: SLOTS },
+  "hooks-1": { instance: "web-2:655", agent: "codeq-rust/0.7.0", slots: SLOTS },
 };
 
 function headersOf(process: Process | undefined): Record<string, string> {

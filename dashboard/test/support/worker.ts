@@ -8,7 +8,7 @@ export type Report = (action: "logs" | "heartbeat" | "nack" | "result", body: ob
 /** Claims a task of `queue` as the process `instance`, which has the form `HOST:PID`. */
 export async function claim(cluster: Cluster, queue: string, instance: string): Promise<Report> {
   const token = TOKENS.worker("sync-1");
-  const process = { instance, agent: "codeq-python/0.4.0", slots: 8 };
+  const process = { instance, agent: "codeq-python/0.7.0", slots: 8 };
   const body = { commands: [queue], instance, waitSeconds: 20, leaseSeconds: 300 };
   const task = await call<{ id: string; leaseToken: string }>(
     cluster.url,

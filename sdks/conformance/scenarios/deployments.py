@@ -16,7 +16,6 @@ from harness import (
     Treatment,
     expect,
     expect_equal,
-    problem,
     request,
     until,
 )
@@ -137,17 +136,6 @@ def schedule_versions(run: Run) -> None:
     work(old, run.queue)
     for task in runs:
         expect_equal(server.wait_state(task["id"], "COMPLETED")["attempts"], 1, "attempts")
-
-
-@scenario
-def schedule_old_server(run: Run) -> None:
-    """Sets its declared schedules singly, and works, if the server is too old for owners."""
-    proxy = run.proxy(run.server, lambda call: problem(404, "route_not_found") if "/schedule-owners/" in call.path else PASS)
-    subject = run.subject(proxy.url)
-    declare(subject, run.queue, {"one": returns(1), "two": returns(2)})
-    until(lambda: len(run.server.get(f"/v1/codeq/schedules?command={run.queue}")["schedules"]) == 2, "both schedules are set")
-    completed(subject, subject.create(run.queue, returns({})))
-    expect_equal(subject.events("ended"), [], "ends of the worker")
 
 
 def declare(subject: Subject, queue: str, payloads: Json) -> None:

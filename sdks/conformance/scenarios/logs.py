@@ -67,9 +67,9 @@ def logs_flood(run: Run) -> None:
 
 @scenario
 def logs_refused(run: Run) -> None:
-    """Reports the outcome of a task although the server refuses its log or is too old for logs."""
+    """Reports the outcome of a task although the server refuses its log."""
     refusals = {
-        "old": problem(404, "route_not_found"),
+        "refusing": problem(403, "missing_scope"),
         "upgrading": problem(503, "upgrade_in_progress", retry_after=600),
         "full": problem(507, "no_space", retry_after=600),
     }

@@ -49,8 +49,8 @@ func Program(path string) Option { return func(s *settings) { s.program = path }
 // Flags adds flags of `codeq serve`.
 func Flags(flags ...string) Option { return func(s *settings) { s.flags = append(s.flags, flags...) } }
 
-// StartServer starts a server, which runs until the test ends. The test fails if the program is missing or older than
-// 0.5.0. A test that fails shows the log of the server.
+// StartServer starts a server, which runs until the test ends. The test fails if the program does not start.
+// A test that fails shows the log of the server.
 func StartServer(t testing.TB, options ...Option) *RealServer {
 	t.Helper()
 	var chosen settings
@@ -61,7 +61,7 @@ func StartServer(t testing.TB, options ...Option) *RealServer {
 	var log strings.Builder
 	server, err := launch(program, chosen.flags, &log)
 	if err != nil {
-		t.Fatalf("cannot start `%s test-server`: %v; it needs codeq 0.5.0 or later on the PATH or in CODEQ_PROGRAM\n%s",
+		t.Fatalf("cannot start `%s test-server`: %v; it needs codeq 0.7 or later on the PATH or in CODEQ_PROGRAM\n%s",
 			program, err, &log)
 	}
 	t.Cleanup(func() {

@@ -1,7 +1,6 @@
 """Debouncing, fan-in, progress and stops. The conformance scenarios cover their main paths with a server."""
 
 import contextlib
-import json
 import subprocess
 import sys
 import threading
@@ -10,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import LONGEST, Answer, Run, Server, Treatment, until
+from harness import LONGEST, Server, until
 
-from codeq import Codeq, Fail, Interruption, KeyMode, MissingResult, NewTask, Refused, Release, current_job
+from codeq import Codeq, Fail, Interruption, KeyMode, MissingResult, NewTask, Release, current_job
 from codeq.job import Stopped
 
 
@@ -86,13 +85,7 @@ def test_a_fan_in_reads_its_parts(app: Codeq, place: str) -> None:
     assert final.result == {"value": [10, None, part.queue, 1, 3]}, final.error
 
 
-def test_a_filter_by_queue_is_never_ignored(servers: Run, app: Codeq) -> None:
-    page = json.dumps({"results": [{"number": 0, "state": "COMPLETED", "result": {}}]}).encode()
-    with servers.scene("old"):
-        old = Codeq(servers.proxy(servers.server, lambda _: Treatment(answer=Answer(200, {}, page))).url)
-        assert [each.queue for each in old.batches.results("batch")] == [None]
-        with pytest.raises(Refused, match=r"needs codeq 0\.6"):
-            list(old.batches.results("batch", queue="a"))
+def test_an_empty_filter_by_queue_is_refused(app: Codeq) -> None:
     with pytest.raises(ValueError, match="is empty"):
         app.batches.results("batch", queue=[])
 

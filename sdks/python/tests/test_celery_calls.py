@@ -94,10 +94,9 @@ def test_a_retry_of_the_main_process(site: Site) -> None:
     assert (result.get(LONGEST), states(site, result)) == (1, ["COMPLETED"])
 
 
-@pytest.mark.parametrize("refusal", [(404, "route_not_found"), (503, "upgrade_in_progress"), (507, "no_space")])
-def test_a_retry_is_a_new_task_if_the_server_cannot_resubmit(servers: Run, tmp_path: Path, refusal: tuple[int, str]) -> None:
-    with servers.scene(refusal[1]):
-        proxy = servers.proxy(servers.server, lambda call: problem(*refusal) if "resubmit" in call.path else PASS)
+def test_a_retry_is_a_new_task_if_the_server_cannot_resubmit(servers: Run, tmp_path: Path) -> None:
+    with servers.scene("no_space"):
+        proxy = servers.proxy(servers.server, lambda call: problem(507, "no_space") if "resubmit" in call.path else PASS)
         site = Site([servers.server], tmp_path, broker_url=proxy.url.replace("http", "codeq"))
         with site.worker("--pool=solo"):
             result = site.call("flaky").delay()

@@ -140,10 +140,6 @@ def test_redis_and_codeq_give_the_same_results(servers: Run, tmp_path: Path, see
             if f"{name} calls back" not in expected_events:
                 assert events.pop(f"{name} calls back", 1) == 1
     assert found == expected
-    if OTHER_SDK:  # A caller of 0.5 sends the error callbacks that it does not know as tasks.
-        events, expected_events = (
-            {each: n for each, n in counts.items() if "calls" not in each} for counts in (events, expected_events)
-        )
     assert events == expected_events
     assert {"SUCCESS", "FAILURE", "REVOKED"} <= {state for state, _ in found.values()}
 

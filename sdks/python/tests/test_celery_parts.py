@@ -174,28 +174,8 @@ def test_the_program_celery_needs_only_a_url(server: Server, queue: str) -> None
     assert Codeq(server.url).queues.get(queue).ready == 1
 
 
-def test_an_older_server_only_lacks_broadcasts(servers: Run, caplog: pytest.LogCaptureFixture) -> None:
-    with servers.scene("older"):
-        proxy = servers.proxy(servers.server, lambda call: problem(404, "route_not_found") if "channels" in call.path else PASS)
-        with Celery(broker=proxy.url.replace("http", "codeq"), set_as_current=False) as celery:
-            assert celery.control.ping(timeout=0.01) == []
-    assert "until all servers run codeq 0.5" in caplog.text
-
-
-def test_a_result_waits_for_the_upgrade_of_the_server(servers: Run, queue: str) -> None:
-    left = [problem(404, "route_not_found")] * 2
-    with servers.scene("upgrade"):
-        proxy = servers.proxy(servers.server, lambda _: left.pop() if left else PASS)
-        celery = Celery(backend=proxy.url.replace("http", "codeq"), set_as_current=False)
-        celery.conf.broker_transport_options = {"retry_for": 0}
-        with pytest.raises(Unavailable, match="upgrade all servers"):
-            celery.backend.get_state(queue)
-        celery.backend.mark_as_done(queue, 7, Context(id=queue))
-        assert celery.AsyncResult(queue).get(LONGEST) == 7
-
-
 def test_a_revocation_that_cannot_be_stored_is_left_to_a_worker(servers: Run, celery: Any, app: Codeq, queue: str) -> None:
-    left = [problem(404, "route_not_found")]
+    left = [problem(403, "missing_scope")]
     with servers.scene("revocation"):
         proxy = servers.proxy(servers.server, lambda _: left.pop() if left else PASS)
         with Celery(broker=celery.conf.broker_url, backend=proxy.url.replace("http", "codeq"), set_as_current=False) as tool:

@@ -153,7 +153,7 @@ def test_a_failed_fetch_fails_only_its_attempt(scene: Scene, failure: Treatment)
 
 
 @pytest.mark.parametrize(
-    "of_batch", [Treatment(answer=Answer(200, {}, b'{"results":[]}')), problem(404, "route_not_found"), problem(403, "forbidden")]
+    "of_batch", [Treatment(answer=Answer(200, {}, b'{"results":[]}')), problem(404, "batch_not_found"), problem(403, "forbidden")]
 )
 def test_an_unavailable_result_stays_omitted(scene: Scene, of_batch: Treatment, caplog: pytest.LogCaptureFixture) -> None:
     [task] = scene.prepare([LARGE, LARGE], NewTask("plain", {}))
@@ -161,17 +161,6 @@ def test_an_unavailable_result_stays_omitted(scene: Scene, of_batch: Treatment, 
     with application(proxy.url, "all").worker(READERS):
         assert scene.value(task) == [LARGE, "omitted"]
     assert "runs without the results of ['d1']" in caplog.text
-
-
-def test_a_server_without_final_tasks_in_its_results(scene: Scene) -> None:
-    """Version 0.4 refuses the parameter `include`."""
-    refusal = Treatment(answer=Answer(400, {}, b'{"code":"invalid_filter","field":"include","definite":true}'))
-    proxy = scene.proxy(lambda call: refusal if "include=" in call.path else as_if_deleted(call))
-    large = functools.partial(NewTask, "make", {"size": LARGE})
-    tasks = [large().named("a"), large().named("b"), large().named("c").after_all(), NewTask("plain", {}).after("a", "b", "c")]
-    batch = scene.producer.batches.create(tasks)
-    with application(proxy.url, "all").worker():
-        assert scene.value(f"{batch.id}.3") == [LARGE, LARGE, "omitted"]
 
 
 @pytest.mark.parametrize("treat", [lambda _: PASS, as_if_deleted])

@@ -87,7 +87,7 @@ def test_the_handler_of_logging_finds_the_task(app: Codeq, logger: logging.Logge
 
 def test_a_server_without_logs_causes_one_warning(servers: Run, caplog: pytest.LogCaptureFixture) -> None:
     with servers.scene("old-server"):
-        app = Codeq(servers.proxy(servers.server, lambda call: problem(404, "route_not_found") if call.is_log() else PASS).url)
+        app = Codeq(servers.proxy(servers.server, lambda call: problem(403, "missing_scope") if call.is_log() else PASS).url)
         talk = app.task("logs.old")(lambda: current_job().log("hello"))
         with app.worker():
             assert [app.wait(talk.create().id, LONGEST).state for _ in range(3)] == ["COMPLETED"] * 3

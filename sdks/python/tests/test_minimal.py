@@ -3,7 +3,6 @@
 import asyncio
 from datetime import date
 
-import pytest
 from harness import PASS, Call, Run, Server, Treatment
 
 from codeq import Codeq, Task
@@ -12,23 +11,19 @@ SENT: list[object] = [{"days": (date(2030, 1, 2), "é"), 1: 2}, None, '{"a": 1}'
 STORED: list[object] = [{"days": ["2030-01-02", "é"], "1": 2}, None, '{"a": 1}']
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_a_new_task_has_the_payload_that_a_worker_gets(servers: Run, server: Server, is_older: bool) -> None:
+def test_a_new_task_has_the_payload_that_a_worker_gets(servers: Run, server: Server) -> None:
     answers: list[bytes] = []
 
     def treat(_call: Call) -> Treatment:
         return Treatment(before_answer=answers.append)
 
     app, queue = Codeq(servers.proxy(server, treat).url), "python.minimal"
-    with pytest.MonkeyPatch.context() as patch:
-        if is_older:
-            patch.setattr("codeq.creation.MINIMAL", {})
 
-        async def together() -> list[Task]:
-            return [handle.task for handle in await asyncio.gather(*(app.acreate(queue, each) for each in SENT))]
+    async def together() -> list[Task]:
+        return [handle.task for handle in await asyncio.gather(*(app.acreate(queue, each) for each in SENT))]
 
-        created = [*(app.create(queue, each).task for each in SENT), *app.create_many(queue, SENT), *asyncio.run(together())]
-    assert [b'"payload"' in answer for answer in answers] == [is_older] * 5
+    created = [*(app.create(queue, each).task for each in SENT), *app.create_many(queue, SENT), *asyncio.run(together())]
+    assert [b'"payload"' in answer for answer in answers] == [False] * 5
     tasks = [task for task in created if isinstance(task, Task)]
     assert [task.payload for task in tasks] == [app.get(task.id).payload for task in tasks] == STORED * 3
 

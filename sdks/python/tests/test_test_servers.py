@@ -105,7 +105,7 @@ def test_a_test_can_still_end_the_lease_of_a_blocked_handler(wait: float, caplog
 def test_a_missing_or_old_program_is_named(tmp_path: Path) -> None:
     with pytest.raises(RuntimeError, match="set CODEQ_PROGRAM"):
         LocalServer(program=tmp_path / "none")
-    with pytest.raises(RuntimeError, match=r"0\.5 or later"):
+    with pytest.raises(RuntimeError, match=r"0\.7 or later"):
         LocalServer(program="false")
 
 

@@ -153,15 +153,10 @@ def test_an_owner_deletes_a_renamed_schedule(servers: Run, app: Codeq) -> None:
     assert names() == [("new", "shop")]
 
 
-@pytest.mark.parametrize(
-    ("status", "code", "singly"), [(404, "route_not_found", 1), (503, "upgrade_in_progress", 1), (403, "x", 0)]
-)
-def test_a_refused_owner_is_declared_again(
-    servers: Run, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, *, status: int, code: str, singly: int
-) -> None:
+def test_a_refused_owner_is_declared_again(servers: Run, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     monkeypatch.setattr("codeq.worker.schedules.PAUSE_MAX", 0.01)
-    with servers.scene(f"owner-{status}"):
-        proxy = servers.proxy(servers.server, lambda call: problem(status, code) if "owners" in call.path else PASS)
-        with declaring(proxy.url, "python.singly", "a").worker(schedule_owner="singly"):
+    with servers.scene("owner"):
+        proxy = servers.proxy(servers.server, lambda call: problem(403, "missing_scope") if "owners" in call.path else PASS)
+        with declaring(proxy.url, "python.refused", "a").worker(schedule_owner="refused"):
             until(lambda: sum("owners" in call.path for call in proxy.calls) > 2, "the worker tries again")
-    assert sum("/schedules/" in call.path for call in proxy.calls) == caplog.text.count("too old for owners") == singly
+    assert "cannot declare the schedules of refused" in caplog.text

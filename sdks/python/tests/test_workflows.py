@@ -434,7 +434,6 @@ def test_a_failed_dependency_has_the_value_none(app: Codeq, finish: Finish) -> N
 
 
 def test_plain_dependencies_are_sent_as_names() -> None:
-    """A server of version 0.3 knows nothing else."""
     assert NewTask("a", 1).after("b").members(in_batch=True) == {"command": "a", "payload": 1, "dependsOn": ["b"]}
 
 

@@ -73,11 +73,8 @@ export interface CallSettings extends JsonSettings {
 const SILENT_MS = 1_000;
 /** Time that an answer gets even if the time of its call is over. */
 const ANSWER_MIN_MS = 1_000;
-/**
- * Fields whose warnings say nothing about the user's input. The end of each limited attempt shortens an extension, and
- * an older server does not know the details of errors or the occurrences of children.
- */
-const OWN_FIELD = /(^|\.)(extendSeconds|errorType|errorStack|occurrence)$/;
+/** The field whose warnings say nothing about the user's input: the end of each limited attempt shortens an extension. */
+const OWN_FIELD = /(^|\.)extendSeconds$/;
 
 /** Prepares an idempotent POST request. The server forwards it to the leader instead of redirecting the client. */
 export function post(path: string, body: string, options: PostOptions = {}): Call {

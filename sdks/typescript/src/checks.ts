@@ -35,7 +35,7 @@ export function checkNames(options: object, known: object, mistakes: Mistakes = 
   }
 }
 
-/** Like `checkNames`, but refuses the `mistakes`. It is for calls that no release has accepted with them. */
+/** Like `checkNames`, but refuses the `mistakes`. */
 export function checkNamesStrictly(options: object, known: object, mistakes: Mistakes): void {
   const given = Object.keys(options).filter((name) => Reflect.get(options, name) !== undefined);
   const field = given.find((name) => Object.hasOwn(mistakes, name));

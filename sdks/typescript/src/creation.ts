@@ -188,7 +188,7 @@ export function checkTrace(trace: Trace | undefined): Trace | undefined {
   throw new CodeqError("invalid_field", "the trace has a character that no header can contain", { field: "trace" });
 }
 
-/** Asks the server not to repeat payloads and results in its answer. Servers before 0.6 ignore it. */
+/** Asks the server not to repeat payloads and results in its answer. */
 export const MINIMAL_ANSWER = { prefer: "return=minimal" };
 
 export function traceHeaders(trace: Trace | undefined): Record<string, string> | undefined {

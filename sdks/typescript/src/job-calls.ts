@@ -5,12 +5,13 @@
 import { createHash, type Hash } from "node:crypto";
 
 import type { AnyTask, Content } from "./api/batch-requests.js";
-import { type Batch, type BatchResult, type BatchResultOptions, resultRow } from "./api/batches.js";
+import type { Batch, BatchResult, BatchResultOptions } from "./api/batches.js";
 import { checkNamesStrictly } from "./checks.js";
 import { CodeqError, PermanentError } from "./errors.js";
 import type { ChildBatchOptions, ChildOptions, Job, JobCalls } from "./handlers.js";
 import { type JsonSettings, parse, stringify } from "./json.js";
 import type { Lines } from "./logs.js";
+import { guarded } from "./missing-results.js";
 import { type Part, partKey, split, textOf } from "./parts.js";
 
 /** The server's limit for a name in the saved state. */
@@ -136,7 +137,7 @@ async function addBatch<H>(link: Link, tasks: readonly AnyTask[], options: Child
 
 /**
  * The default key is a digest of the tasks as the handler gave them, in any order. It covers all parts so far, so equal
- * parts of one list have different keys. Version 0.4 recognises only this key, and has recorded it, so it must not change.
+ * parts of one list have different keys. Stored batches have recorded this key, so it must not change.
  */
 function keyOf({ number, texts }: Pick<Part, "number" | "texts">, { key }: ChildOptions, digest: Hash): RequestKey {
   if (key !== undefined) return { key: partKey("key", key, number), isGiven: true };
@@ -147,7 +148,7 @@ async function* batchResults(link: Link, options: BatchResultOptions): AsyncGene
   let cursor: string | undefined;
   do {
     const page = await link.results(cursor, options);
-    yield* page.results.map((row) => resultRow(row, options));
+    yield* page.results.map((row) => guarded(row));
     cursor = page.nextCursor;
   } while (cursor !== undefined);
 }

@@ -82,7 +82,7 @@ export interface CreateOptions {
    * - `window`: for a day. The default.
    * - `untilEnded`: until the task has ended.
    * - `replace`: the same, but a new task replaces one that still waits. While the task runs, a new one is discarded.
-   * - `debounce`: like `replace`, but while the task runs, a new one waits for it. It needs a server of version 0.6.
+   * - `debounce`: like `replace`, but while the task runs, a new one waits for it.
    *
    * Each mode except `window` needs an `idempotencyKey`.
    */

@@ -30,7 +30,7 @@ export class TestServer<H extends { [Queue in keyof H]: Handler } = Handlers> {
     try {
       const url = await running.read();
       if (url?.startsWith("http")) return new TestServer(running, url, client);
-      const advice = "it needs codeq 0.5.0 or later on the PATH, in CODEQ_PROGRAM or in the option program";
+      const advice = "it needs codeq 0.7 or later on the PATH, in CODEQ_PROGRAM or in the option program";
       throw new Error(`cannot start ${program} test-server; ${advice}: ${url ?? (await running.end())}`);
     } catch (error) {
       await running.end();

@@ -5,7 +5,6 @@ import { after, before, test } from "node:test";
 
 import { Codeq, type Job, ReleaseError, requireResult } from "../src/index.js";
 import { TestServer } from "../src/testing.js";
-import { startFake } from "./server.js";
 
 let server: TestServer;
 before(async () => { server = await TestServer.start(); });
@@ -22,14 +21,8 @@ test("a mode without a key warns, and each call creates a task", async () => {
   assert.match(await warning, /idempotencyMode has no effect without an idempotencyKey/);
 });
 
-test("a filter by queue is never ignored", async (t) => {
-  const page = JSON.stringify({ results: [{ number: 0, state: "COMPLETED", result: {} }] });
-  const old = await startFake((_, response) => response.writeHead(200, { "content-type": "application/json" }).end(page));
-  t.after(old.stop);
-  await using codeq = new Codeq({ endpoints: old.url });
-  assert.equal((await Array.fromAsync(codeq.batches.results("batch"))).length, 1);
-  await assert.rejects(Array.fromAsync(codeq.batches.results("batch", { queue: "a" })), { code: "invalid_filter" });
-  await assert.rejects(Array.fromAsync(codeq.batches.results("batch", { queue: [] })), { field: "queue" });
+test("an empty filter by queue is refused", async () => {
+  await assert.rejects(Array.fromAsync(server.client.batches.results("batch", { queue: [] })), { field: "queue" });
 });
 
 test("a child batch has no result unless the list includes it", () => {

@@ -173,16 +173,6 @@ for (const status of [200, 403, 404]) {
   });
 }
 
-test("a server of version 0.4 lists results, except those of final tasks", async (context) => {
-  await work(context, "own", (path, response) => {
-    if (path.includes("include=")) answer(response, 400, { status: 400, code: "invalid_filter", field: "include", definite: true });
-    else asIfDeleted(path, response);
-  });
-  const large = ["a", "b", "c"].map((name) => ({ queue: "make", payload: LARGE, name, dependsOnAll: name === "c" }));
-  const { batchId } = await producer.batches.create([...large, { queue: "plain", payload: null, dependsOn: ["a", "b", "c"] }]);
-  assert.deepEqual(await producer.result(`${batchId}.3`), { value: [LARGE, LARGE, "omitted"] });
-});
-
 test("results beyond the limit stay omitted", async (context) => {
   const [id = ""] = await prepare(Array<number>(5).fill(LARGE), { queue: "plain" });
   const size = FETCHED_BYTES_MAX / 2 - '{"value":""}'.length;

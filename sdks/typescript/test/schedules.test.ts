@@ -22,18 +22,13 @@ test("a new list replaces the schedules of its owner, and a superseded one chang
   assert.throws(() => server.client.worker({ digest: () => 1 }, { schedules: [] }), { field: "owner" });
 });
 
-test("a worker sets its schedules once at an old server, and continues to declare them", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => undefined);
+test("a worker logs a failed declaration, and repeats it", async (t) => {
   const log = t.mock.method(console, "error", () => undefined);
-  const refusals = [[404, "route_not_found"], [503, "upgrade_in_progress"], undefined, [403, "missing_scope"]] as const;
-  const singles: string[] = [];
+  const refusals = [[503, "upgrade_in_progress"], undefined, [403, "missing_scope"]] as const;
   let declarations = 0;
   const fake = await startFake(({ url = "" }, response) => {
     if (url.includes("/claim")) {
       answerEmpty(response);
-    } else if (url.includes("/schedules/")) {
-      singles.push(url);
-      response.end("{}");
     } else {
       const [status, code] = refusals[declarations] ?? [200];
       declarations += 1;
@@ -44,6 +39,5 @@ test("a worker sets its schedules once at an old server, and continues to declar
   await using codeq = new Codeq({ endpoints: fake.url });
   codeq.worker({ digest: () => 1 }, { owner: "shop", schedules: [daily("a"), daily("b")], blockedMs: 0 });
   await until("the worker renews its declaration", () => declarations > 5);
-  assert.deepEqual(singles, ["a", "b"].map((name) => `/v1/codeq/schedules/digest/${name}?redirect=false`));
-  assert.deepEqual([warn.mock.callCount(), log.mock.callCount()], [1, 1]);
+  assert.equal(log.mock.callCount(), 2);
 });

@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 import { Calls } from "../src/calls.js";
 import { CodeqError, describe } from "../src/errors.js";
 import { HttpEndpoint } from "../src/http/server.js";
-import { Codeq, isolated, PermanentError, RetryError, type Warning } from "../src/index.js";
+import { Codeq, isolated, PermanentError, RetryError } from "../src/index.js";
 import { detailsOf } from "../src/stacks.js";
 import type { TaskRecord } from "../src/task.js";
 import { TestCodeq } from "../src/testing.js";
@@ -100,14 +100,4 @@ test("a long stack loses its middle, between characters", () => {
     assert.equal(Buffer.byteLength(head + tail) + Number(missing), Buffer.byteLength(stack));
     assert(Buffer.byteLength(errorStack) <= 32 << 10);
   }
-});
-
-test("an older server causes no warning about the type and the stack", async () => {
-  const fields = ["results[0].errorType", "errorStack", "colour"];
-  const fake = await startFake((_, response) => response.end(JSON.stringify({ warnings: fields.map((field) => ({ field })) })));
-  const warnings: Warning[] = [];
-  await using codeq = new Codeq({ endpoints: fake.url, onWarning: (warning) => warnings.push(warning) });
-  await codeq.task("a");
-  assert.deepEqual(warnings, [{ field: "colour" }]);
-  await fake.stop();
 });

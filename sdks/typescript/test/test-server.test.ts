@@ -60,7 +60,7 @@ test("advancing warns if it ends the lease of a blocked handler", async () => {
 
 test("a program that is missing or refuses to start is an error", async () => {
   await assert.rejects(TestServer.start({ program: "./missing" }), /CODEQ_PROGRAM.*ENOENT/);
-  await assert.rejects(TestServer.start({ flags: ["--colour"] }), /0\.5\.0 or later.*--colour/s);
+  await assert.rejects(TestServer.start({ flags: ["--colour"] }), /0\.7 or later.*--colour/s);
 });
 
 type Case = (codeq: Codeq, queue: string) => Promise<unknown>;

@@ -38,7 +38,7 @@ PROBE_WAIT = 0.25
 TRUST = 5.0
 """Time in seconds after its last answer for which a server gets requests without a probe."""
 MINIMAL = {"Prefer": "return=minimal"}
-"""The header that asks for an answer without the payloads and results of its request. Older servers ignore it."""
+"""The header that asks for an answer without the payloads and results of its request."""
 
 
 class Stream(Protocol):

@@ -42,9 +42,7 @@ class OmittedResults:
         A result stays omitted if the server no longer has it, if the token may not read it, and beyond `FETCHED_MAX`.
         """
         yield from self._read_tasks()
-        # A server of version 0.4 cannot list final tasks, and refuses the parameter.
-        for include in (None, "final"):
-            yield from self._read_batch(include)
+        yield from self._read_batch()
         task = self._job.task
         if names := [name for name, each in task.depends_on.items() if each.result_omitted]:
             why = f"they exceed {FETCHED_MAX} bytes" if self._bytes_left < 0 else "they are deleted, or the token may not read them"
@@ -58,10 +56,10 @@ class OmittedResults:
             if record.get("status") == "COMPLETED":
                 self._include(task_id, record.get("result"))
 
-    def _read_batch(self, include: str | None) -> Flow[None]:
+    def _read_batch(self) -> Flow[None]:
         route, cursor = path("batches", self._job.task.batch_id or "", "results"), None
         while self._wanted and self._bytes_left >= 0:
-            page = yield from self._get(with_query(route, {"limit": PAGE_MAX, "include": include, "cursor": cursor}))
+            page = yield from self._get(with_query(route, {"limit": PAGE_MAX, "include": "final", "cursor": cursor}))
             for ended in page.get("results", ()):
                 if ended.get("taskId") in self._wanted:
                     self._include(ended["taskId"], ended.get("result"))
@@ -82,7 +80,7 @@ class OmittedResults:
         try:
             members: dict[str, Any] = (yield from self._job.app._calls.call(request)).json()
         except Refused as refusal:
-            if refusal.problem.status not in (403, 404) and refusal.problem.field != "include":
+            if refusal.problem.status not in (403, 404):
                 raise
             return {}
         return members

@@ -49,7 +49,7 @@ class LocalServer:
             self._end()
             raise RuntimeError(
                 f"`{program} test-server` has ended with status {self._process.returncode}; see its standard error. "
-                "It needs valid flags, and codeq 0.5 or later"
+                "It needs valid flags, and codeq 0.7 or later"
             )
         self.client = Codeq(self.url)
         """An application that uses this server, and ignores the token of the environment."""

@@ -28,7 +28,7 @@ KeyMode = Literal["window", "untilEnded", "replace", "debounce"]
 - `window`: for a time after the creation, normally a day.
 - `untilEnded`: until the task has ended.
 - `replace`: the same, but a new task replaces one that still waits. While the task runs, a new one is discarded.
-- `debounce`: like `replace`, but while the task runs, a new one waits for it. It needs a server of version 0.6.
+- `debounce`: like `replace`, but while the task runs, a new one waits for it.
 """
 
 

@@ -1,7 +1,7 @@
 """Idempotency keys for tasks whose creator names none, and the additional keys of debounced tasks.
 
 A key is `codeq-session:SESSION:SEQUENCE:FLOOR`. The floor is the lowest sequence that the producer may still send, so
-the server can forget the keys below it. A server that does not know sessions treats the text as an ordinary key.
+the server can forget the keys below it.
 
 A copy of the process, such as one from a memory snapshot, continues the same session with the same process id. So a sequence
 is the count of the creation followed by random bits, which are mixed with the clocks.

@@ -1,7 +1,5 @@
 /** Writes the requests that add tasks to a batch, for producers and for handlers, and sends them within the middleware. */
-import { post } from "../calls.js";
 import { type NewTask, taskFields, traceHeaders, withPayload } from "../creation.js";
-import { CodeqError } from "../errors.js";
 import { aroundCreate, type Middleware } from "../middleware.js";
 import { textOf } from "../parts.js";
 import type { CreateOptions } from "../task.js";
@@ -62,25 +60,8 @@ export class BatchRequests {
         const isChanged = given.length > 0 && given[place] !== textOfMember(member);
         return { json: this.#json(member), original: isChanged ? given[place] : undefined, hasKey: member.key !== undefined };
       });
-      const plain = written.map(({ json }) => json);
-      const body = bodyOf(mark?.(written) ?? plain);
-      if (written.every(({ original }) => original === undefined)) return this.#routes.set<Batch>("POST", path, body, allHeaders);
-      return (await this.#sendKeyed(path, body, allHeaders)) ?? this.#routes.set<Batch>("POST", path, bodyOf(plain), allHeaders);
+      return this.#routes.set<Batch>("POST", path, bodyOf(mark?.(written) ?? written.map(({ json }) => json)), allHeaders);
     });
-  }
-
-  /** Returns nothing if a member of version 0.4 prevents keys of children. The first call does not wait for the upgrade. */
-  async #sendKeyed(path: string, body: string, headers: Record<string, string>): Promise<Batch | undefined> {
-    for (const retryMs of [0, undefined]) {
-      try {
-        return (await this.#routes.sender.call<Batch>(post(path, body, { headers, retryMs }))).body;
-      } catch (thrown) {
-        const { code, field } = CodeqError.from(thrown);
-        if (code === "upgrade_in_progress" || field?.endsWith("].key")) break;
-        if (retryMs === undefined) throw thrown;
-      }
-    }
-    return undefined;
   }
 
   #json({ queue, payload, options, name, key, dependsOn, dependsOnAll, ifFailed }: Member): string {

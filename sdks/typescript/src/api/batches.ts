@@ -72,8 +72,7 @@ export type BatchState = "OPEN" | "RUNNING" | "SUCCEEDED" | "FAILED" | "CANCELLE
 
 export interface Batch {
   batchId: string;
-  /** A server of version 0.3 has none. */
-  state?: BatchState;
+  state: BatchState;
   name?: string;
   labels?: Record<string, string>;
   /** The batch in which this one counts as a task. */
@@ -151,7 +150,7 @@ export interface BatchResult<Result = unknown>
 }
 
 export interface BatchResultOptions {
-  /** Selects the tasks of these queues, and no child batches. A server before 0.6 causes the error `invalid_filter`. */
+  /** Selects the tasks of these queues, and no child batches. */
   queue?: string | readonly string[];
   /** Adds the results of child batches. */
   children?: boolean;
@@ -164,13 +163,6 @@ export function resultsQuery(options: BatchResultOptions): Query {
   checkNames(options, { queue: true, children: true, final: true });
   const include = (["children", "final"] as const).filter((name) => options[name]);
   return { limit: 500, include: include.length > 0 ? include.join(",") : undefined, ...filterQuery({ queue: options.queue }) };
-}
-
-/** @internal Returns a row of the results for the application. Throws if the server has ignored the option `queue`. */
-export function resultRow<Result>(row: BatchResult<Result>, { queue }: BatchResultOptions): BatchResult<Result> {
-  if (queue === undefined || row.command !== undefined) return guarded(row);
-  const text = "the server has ignored the queue of the results; this filter needs codeq 0.6";
-  throw new CodeqError("invalid_filter", text, { field: "command" });
 }
 
 const OPTIONS: Record<keyof BatchOptions, true> = {
@@ -254,7 +246,7 @@ export class Batches<H = Handlers> {
   /** Yields the ended tasks in their order. */
   async *results<Result = unknown>(id: string, options: BatchResultOptions = {}): AsyncGenerator<BatchResult<Result>, void> {
     const results = this.#routes.pages<BatchResult<Result>>(pathOf("batches", id, "results"), "results", resultsQuery(options));
-    for await (const ended of results) yield resultRow(ended, options);
+    for await (const ended of results) yield guarded(ended);
   }
 
   /** Runs an ended task again, and then its dependents. `task` is its name or number. */

@@ -92,7 +92,7 @@ export interface WorkerInfo {
   lastExtendAt?: string;
 }
 
-/** A process of a worker. Older servers and SDKs lack the optional members. */
+/** A process of a worker. */
 export interface WorkerInstance {
   /** By default `HOST:PID`. */
   instance: string;
@@ -174,7 +174,7 @@ export class Queues {
     }
   }
 
-  /** Changes only the members that `changes` names, and returns the policy. A server of version 0.3 has only `setPolicy`. */
+  /** Changes only the members that `changes` names, and returns the policy. */
   async updatePolicy(queue: string, changes: PolicyChanges): Promise<QueuePolicy> {
     return (await this.#routes.set<{ policy: QueuePolicy }>("PATCH", policyPath(queue), changes)).policy;
   }

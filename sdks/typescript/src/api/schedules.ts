@@ -104,8 +104,8 @@ export class Schedules<H = Handlers> {
     payload: PayloadFor<H[Queue]>,
     options: ScheduleOptions,
   ): Promise<Schedule> {
-    const { path, body } = putOf({ ...options, queue, name, payload }, this.#routes.calls.settings);
-    return this.#routes.set("PUT", path, body);
+    const body = scheduleJson({}, { ...options, queue, name, payload }, this.#routes.calls.settings);
+    return this.#routes.set("PUT", pathOf("schedules", queue, name), body);
   }
 
   /** Sets the schedules of `owner` and deletes its others. It warns instead if a newer list has superseded this one. */
@@ -152,11 +152,6 @@ export interface Put {
   body: string;
 }
 
-/** @internal Returns the request that sets one schedule. */
-export function putOf(schedule: DeclaredSchedule, settings: JsonSettings): Put {
-  return { path: pathOf("schedules", schedule.queue, schedule.name), body: scheduleJson({}, schedule, settings) };
-}
-
 /** @internal Returns the request that declares all schedules of an owner. */
 export function declarationOf(owner: string, schedules: readonly DeclaredSchedule[], settings: JsonSettings): Put {
   const items = schedules.map((each) => scheduleJson({ command: each.queue, name: each.name }, each, settings));
@@ -166,12 +161,10 @@ export function declarationOf(owner: string, schedules: readonly DeclaredSchedul
 function scheduleJson(fields: object, schedule: DeclaredSchedule, settings: JsonSettings): string {
   checkNamesStrictly(schedule, { ...OPTIONS, queue: true, name: true, payload: true }, MISTAKES);
   const { cron, timeZone, intervalMs }: { cron?: string; timeZone?: string; intervalMs?: number } = schedule;
-  const { missed = "once", overlap, startAt, endAt } = schedule;
+  const { missed = "once", overlap, batch, startAt, endAt } = schedule;
   checkDate("startAt", startAt, "invalid_schedule");
   checkDate("endAt", endAt, "invalid_schedule");
   const intervalSeconds = seconds("intervalMs", intervalMs, 1_000);
-  // A server before 0.5 refuses the member, even if it is false.
-  const batch = schedule.batch === false ? undefined : schedule.batch;
   const rest = JSON.stringify({ ...fields, cron, timeZone, intervalSeconds, missed, overlap, batch, startAt, endAt });
   return withMember(rest, "task", withPayload(taskFields(schedule.task ?? {}), schedule.payload, settings));
 }

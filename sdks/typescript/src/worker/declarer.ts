@@ -1,5 +1,5 @@
 /** Repeats the declaration of a worker's schedules. No failure ends the worker. */
-import { type Declaration, declarationOf, type DeclaredSchedule, type Put, putOf } from "../api/schedules.js";
+import { type Declaration, declarationOf, type DeclaredSchedule, type Put } from "../api/schedules.js";
 import type { Calls } from "../calls.js";
 import { CodeqError, describe } from "../errors.js";
 import { pause } from "../time.js";
@@ -12,9 +12,6 @@ export class Declarer {
   readonly #calls: Calls;
   readonly #owner: string;
   readonly #declaration: Put;
-  /** The schedules that a server without owners still lacks. */
-  readonly #unset: Set<Put>;
-  #hasWarned = false;
 
   /** Returns nothing for a worker without schedules. Throws if the options are invalid. */
   static of(calls: Calls, { owner, schedules }: WorkerOptions): Declarer | undefined {
@@ -28,7 +25,6 @@ export class Declarer {
     this.#calls = calls;
     this.#owner = owner;
     this.#declaration = declarationOf(owner, schedules, calls.settings);
-    this.#unset = new Set(schedules.map((schedule) => putOf(schedule, calls.settings)));
   }
 
   async run(signal: AbortSignal): Promise<void> {
@@ -41,41 +37,14 @@ export class Declarer {
 
   /** Returns the time until the renewal, or nothing after a failure. */
   async #declare(signal: AbortSignal): Promise<number | undefined> {
+    const { path, body } = this.#declaration;
     try {
-      const { renewAfterSeconds } = await this.#put<Declaration>(this.#declaration, signal);
-      this.#unset.clear();
+      const call = { path: `${path}?redirect=false`, body, isIdempotent: true, retryMs: 0, signal };
+      const { renewAfterSeconds } = (await this.#calls.call<Declaration>({ method: "PUT", ...call })).body;
       return renewAfterSeconds > 0 ? renewAfterSeconds * 1000 : PAUSE_MAX_MS;
     } catch (error) {
-      const { status, code } = CodeqError.from(error);
-      if (status === 404 || status === 405 || code === "upgrade_in_progress") await this.#setSingly(signal);
-      else this.#log(error, signal);
+      if (!signal.aborted) console.error(`codeq: cannot declare the schedules of ${this.#owner}, the worker tries again: ${describe(error)}`);
       return undefined;
     }
-  }
-
-  async #setSingly(signal: AbortSignal): Promise<void> {
-    if (!this.#hasWarned) {
-      const text = `the server is too old for owners of schedules, so it keeps those that ${this.#owner} has removed`;
-      process.emitWarning(text, "CodeqWarning");
-      this.#hasWarned = true;
-    }
-    for (const put of this.#unset) {
-      try {
-        await this.#put(put, signal);
-        this.#unset.delete(put);
-      } catch (error) {
-        this.#log(error, signal);
-      }
-    }
-  }
-
-  async #put<Body>({ path, body }: Put, signal: AbortSignal): Promise<Body> {
-    const call = { path: `${path}?redirect=false`, body, isIdempotent: true, retryMs: 0, signal };
-    return (await this.#calls.call<Body>({ method: "PUT", ...call })).body;
-  }
-
-  #log(error: unknown, signal: AbortSignal): void {
-    if (signal.aborted) return;
-    console.error(`codeq: cannot declare the schedules of ${this.#owner}, the worker tries again: ${describe(error)}`);
   }
 }

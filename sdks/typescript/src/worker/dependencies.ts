@@ -55,12 +55,10 @@ async function* resultsOf(routes: Routes, { batchId, signal }: Job, taskIds: rea
   }
   if (left.size === 0 || batchId === undefined) return;
   try {
-    // A server of version 0.4 cannot list final tasks, and refuses the parameter.
-    for (const final of [false, true]) {
-      for await (const ended of routes.pages<Fetched>(pathOf("batches", batchId, "results"), "results", resultsQuery({ final }), { signal })) {
-        if (left.delete(ended.taskId)) yield ended;
-        if (left.size === 0) return;
-      }
+    const query = resultsQuery({ final: true });
+    for await (const ended of routes.pages<Fetched>(pathOf("batches", batchId, "results"), "results", query, { signal })) {
+      if (left.delete(ended.taskId)) yield ended;
+      if (left.size === 0) return;
     }
   } catch (error) {
     absent(error);
@@ -69,6 +67,6 @@ async function* resultsOf(routes: Routes, { batchId, signal }: Job, taskIds: rea
 
 /** Throws `error` unless it says that the server lacks the resource, or that the token may not read it. */
 function absent(error: unknown): undefined {
-  if (error instanceof CodeqError && (error.status === 403 || error.status === 404 || error.field === "include")) return undefined;
+  if (error instanceof CodeqError && (error.status === 403 || error.status === 404)) return undefined;
   throw error;
 }

@@ -36,8 +36,6 @@ REMEMBERED_MAX = 16_384
 """Number of messages whose repeats a reader recognises. The server keeps fewer."""
 REFUSAL_PAUSE = 30.0
 """Time in seconds for which a worker omits requests after a refusal of its token, because the server throttles invalid tokens."""
-TOO_OLD = ("route_not_found", "upgrade_in_progress")
-"""The codes of a cluster that has no channels yet."""
 
 
 def is_broadcast(exchange: str, kind: str) -> bool:
@@ -54,7 +52,7 @@ def channel_of(exchange: str, routing_key: str) -> str:
 
 
 class Channels:
-    """The calls of one connection. Without channels at the server or the right to use them, a worker warns and runs its tasks."""
+    """The calls of one connection. Without the permission to use channels, a worker warns and runs its tasks."""
 
     def __init__(self, settings: Settings) -> None:
         """Uses the producer's token."""
@@ -88,19 +86,15 @@ class Channels:
         is_optional = is_worker() and not current_task and not is_task
         if is_optional and time.monotonic() < self._paused_until:
             return {}
-        final_codes = (*TOO_OLD, "auth_throttled")
-        request = post(f"channels/{route}", dump(fields), wait=fields.get("waitSeconds", 0), final_codes=final_codes)
+        request = post(f"channels/{route}", dump(fields), wait=fields.get("waitSeconds", 0), final_codes=["auth_throttled"])
         try:
             answer = self.client._transport.drive(self.client._calls.call(request, retry_for))
         except Refused as refusal:
-            if refusal.code in TOO_OLD and not is_task:
-                remedy = "all servers run codeq 0.5"
-            elif refusal.problem.status in (401, 403, 429) and is_optional:
-                remedy = "the transport option token is a producer's token"
-                self._paused_until = time.monotonic() + REFUSAL_PAUSE
-            else:
+            if refusal.problem.status not in (401, 403, 429) or not is_optional:
                 raise with_advice(refusal, "token") from None
+            self._paused_until = time.monotonic() + REFUSAL_PAUSE
             if not self._has_warned:
+                remedy = "the transport option token is a producer's token"
                 log.warning("remote control and events reach no process until %s: %s", remedy, refusal)
             self._has_warned = True
             return {}

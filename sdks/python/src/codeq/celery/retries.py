@@ -182,7 +182,7 @@ def _is_cancelled(retry: Pending) -> bool:
 
 
 def _resubmit(retry: Pending, error: BaseException, stack: str) -> bool:
-    """Returns whether the lease has ended. An older server lacks the route, and a full one can refuse the new payload."""
+    """Returns whether the lease has ended. A full server can refuse the new payload."""
     (task_id, token), options, client = retry.lease.split(), retry.task.options, retry.transport.repeating_producer
     now = datetime.now(UTC)
     cause = getattr(error, "exc", None)
@@ -194,7 +194,7 @@ def _resubmit(retry: Pending, error: BaseException, stack: str) -> bool:
         "reason": printable(error)[:ERROR_MAX],
         **describe(error, cause if isinstance(cause, BaseException) else error, stack),
     }
-    request = post(f"tasks/{task_id}/resubmit", dump(members), final_codes=("upgrade_in_progress",))
+    request = post(f"tasks/{task_id}/resubmit", dump(members))
     try:
         client._transport.drive(client._calls.call(request))
     except Refused as refusal:

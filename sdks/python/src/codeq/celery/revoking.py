@@ -80,7 +80,7 @@ def _cancel(client: Codeq, task: Task) -> Task | None:
 
 
 def _expired_copy(task: Task) -> NewTask:
-    """Returns a call that no worker runs. Even a worker of 0.5 stores `REVOKED` for it, and fails its chord."""
+    """Returns a call that no worker runs. A worker stores `REVOKED` for it, and fails its chord."""
     message = to_message(task.payload, task.id, task.queue, is_redelivered=False)
     if "bodyBase64" not in task.payload:
         message["body"] = message["body"].decode()

@@ -24,7 +24,6 @@ DEFER_AFTER = 0.1
 """Time in seconds after which a task that was claimed for a free slot counts as prefetched, for example under a `rate_limit`."""
 LIMIT_AFTER = 0.5
 """Time in seconds by which the time limit at the server follows that in the pool, so that the pool ends the attempt."""
-OLDER_SERVER = ("route_not_found", "upgrade_in_progress")
 
 
 class Start:
@@ -75,7 +74,7 @@ class Start:
 
     def _request(self, *, has_started: bool = True) -> Request:
         body = dump({"leaseToken": self._task.lease_token, "started": has_started})
-        return post(f"tasks/{self._task.id}/start", body, is_urgent=True, final_codes=OLDER_SERVER)
+        return post(f"tasks/{self._task.id}/start", body, is_urgent=True)
 
     def _send(self, request: Request) -> None:
         self._last = asyncio.create_task(self._send_after(self._last, request))
@@ -87,5 +86,5 @@ class Start:
             await self._client._transport.adrive(self._client._calls.call(request))
         except Error as error:
             # The outcome can overtake the report.
-            if not isinstance(error, Refused) or error.code not in (*LEASE_LOST, *OLDER_SERVER):
+            if not isinstance(error, Refused) or error.code not in LEASE_LOST:
                 log.error("task %s: the server has not recorded its start: %s", self._task.id, error)

@@ -2,21 +2,14 @@
 
 import base64
 import hashlib
-import logging
-import time
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from ..app import Codeq
-from ..calls import Answer, pause, post
+from ..calls import Answer, post
 from ..convert import dump
-from ..errors import Refused, Unavailable
 from .packing import send_packed, unpacked
-from .publishing import caller
 
-log = logging.getLogger("codeq")
-
-TOO_OLD = "the result backend needs codeq 0.5; upgrade all servers"
 LIFETIME_MAX = 3650 * 86400.0
 """Lifetime in seconds of values that never expire."""
 KEY_MAX = 128
@@ -105,20 +98,7 @@ class Values:
 
     def _call(self, route: str, **fields: Any) -> Answer:
         request = post(f"values/{route}", dump(fields), wait=fields.get("waitSeconds", 0))
-        until, tries = time.monotonic() + self._client._calls.retry_for, 0
-        while True:
-            try:
-                return self._client._transport.drive(self._client._calls.call(request))
-            except Refused as refusal:
-                if refusal.code != "route_not_found":
-                    raise
-            # A node of 0.4 lacks the route. An upgraded node of the same cluster asks for a repeat.
-            # The caller of a revocation need not wait, because it can leave the state to a worker.
-            if time.monotonic() >= until or caller("celery.app.control", "broadcast"):
-                raise Unavailable(TOO_OLD, "upgrade_in_progress")
-            if (tries := tries + 1) == 1:
-                log.warning("a call is repeated for %.0f s: %s", self._client._calls.retry_for, TOO_OLD)
-            time.sleep(pause(tries))
+        return self._client._transport.drive(self._client._calls.call(request))
 
 
 def _stored(fields: dict[str, Any]) -> Stored:

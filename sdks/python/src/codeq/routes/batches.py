@@ -10,7 +10,7 @@ from typing import Any, Literal, TypedDict, Unpack
 from ..calls import Flow
 from ..convert import unwrapped
 from ..creation import surrounded
-from ..errors import MissingResult, Problem, Refused
+from ..errors import MissingResult
 from ..hooks import Creation
 from ..options import NewTask, OnRedrive, SavedState, WhenFull
 from ..parts import Part, asplit, split
@@ -80,10 +80,10 @@ class Batch:
     sealed: bool
     cancelled: bool
     created_at: datetime
+    state: str
+    """A `BatchState`."""
     called: tuple[BatchCallback, ...] = ()
     warnings: tuple[ServerWarning, ...] = ()
-    state: str | None = None
-    """A `BatchState`. A server of version 0.3 has none."""
     name: str | None = None
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
     parent_id: str | None = None
@@ -148,7 +148,7 @@ class BatchResult:
     skipped: bool = False
     """Whether the batch continues without it. Its state is `CANCELLED`."""
     queue: str | None = named("command", default=None)
-    """`None` for a child batch, and with a server before 0.6."""
+    """`None` for a child batch."""
     parent: int | None = None
     """The number of the task that has added it."""
 
@@ -360,19 +360,12 @@ class Batches(Routes):
     ) -> Listing[BatchResult]:
         """Lists the ended tasks of a batch in their order.
 
-        `queue` selects the tasks of these queues, and no child batches; a server before 0.6 causes `Refused`.
+        `queue` selects the tasks of these queues, and no child batches.
         `children` adds the results of child batches. `final` adds the tasks with `after_all` and those that depend on one.
         """
         include = ",".join(name for name, is_wanted in (("children", children), ("final", final)) if is_wanted)
         query = {"limit": PAGE_MAX, "include": include or None, **({} if queue is None else parameters({"queue": queue}))}
-
-        def read_result(members: dict[str, Any]) -> BatchResult:
-            if queue is not None and "command" not in members:
-                text = "the server has ignored the queue of the results; this filter needs codeq 0.6"
-                raise Refused(Problem(400, "invalid_filter", text, definite=True, field="command"))
-            return read(BatchResult, members)
-
-        return self._list(path("batches", batch, "results"), "results", read_result, query)
+        return self._list(path("batches", batch, "results"), "results", functools.partial(read, BatchResult), query)
 
 
 class Upload:

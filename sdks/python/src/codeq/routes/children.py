@@ -1,7 +1,7 @@
 """The tasks and batches that a running task adds to its own batch. Handlers use the methods of `Job`.
 
 The server recognises each child by its key or content. A request also has a key, by default a digest of the tasks as the
-handler gave them. Version 0.4 recognises only that, and its batches have recorded it, so it must not change.
+handler gave them. Stored batches have recorded that key, so it must not change.
 """
 
 import dataclasses
@@ -15,7 +15,6 @@ from .. import capacity
 from ..calls import Answer, Flow, Request
 from ..convert import dump_stable
 from ..creation import surrounded
-from ..errors import Error, Refused
 from ..hooks import Creation
 from ..occurrences import Occurrences, content_of
 from ..options import NewTask, WhenFull
@@ -69,18 +68,12 @@ class Children(Routes):
         body = {name: value for name, value in members.items() if value is not None}
 
         def send(creation: Creation) -> Flow[Batch]:
-            def request(tasks: list[Members]) -> Request:
-                content = {"tasks": tasks} if batch is None else {"batch": {**batch, "tasks": tasks}}
-                return Request("POST", route, dump_stable({**body, **content}), headers=creation.headers)
-
             tasks = [task.members(in_batch=True) for task in creation.tasks]
             marked = tasks if self._key is not None else self._marked(tasks, part, occurrences, key)
-            own_keys = sum("key" in task for task in tasks)
-            if sum("key" in task for task in marked) > own_keys:
-                answer = yield from self._with_fallback(request(marked), request(tasks))
-            else:
-                answer = yield from self._call(request(marked))
-            return self._read(answer, has_keys=bool(self._key or batch_key or own_keys))
+            content = {"tasks": marked} if batch is None else {"batch": {**batch, "tasks": marked}}
+            request = Request("POST", route, dump_stable({**body, **content}), headers=creation.headers)
+            answer = yield from capacity.call(self._app._calls, self._parent, request, self._deadline)
+            return self._read(answer, has_keys=bool(self._key or batch_key) or any("key" in task for task in tasks))
 
         return surrounded(self._app.middleware, list(part.tasks), send)
 
@@ -99,26 +92,10 @@ class Children(Routes):
                 marked[place] = {**tasks[place], "occurrence": number}
         return marked
 
-    def _with_fallback(self, keyed: Request, plain: Request) -> Flow[Answer]:
-        """Sends `plain` if a member of version 0.4 prevents `keyed`. The first call does not wait for the upgrade."""
-        for seconds in (0, None):
-            try:
-                return (yield from (self._call(keyed) if seconds is None else self._app._calls.call(keyed, seconds)))
-            except Error as error:
-                field = error.problem.field if isinstance(error, Refused) else None
-                if error.code == "upgrade_in_progress" or (field or "").endswith("].key"):
-                    break
-                if seconds is None or isinstance(error, Refused):
-                    raise
-        return (yield from self._call(plain))
-
-    def _call(self, request: Request) -> Flow[Answer]:
-        return capacity.call(self._app._calls, self._parent, request, self._deadline)
-
     def _read(self, answer: Answer, *, has_keys: bool) -> Batch:
-        """Returns the batch without the warnings about the SDK's own marks, and logs those about lost or doubled tasks."""
+        """Returns the batch without the warnings about the SDK's own keys, and logs those about lost or doubled tasks."""
         batch = read(Batch, answer.json())
-        kept = [each for each in batch.warnings if not each.field.endswith("occurrence") and (has_keys or each.field != "key")]
+        kept = [each for each in batch.warnings if has_keys or each.field != "key"]
         for warning in kept:
             if warning.field in ("key", "tasks"):
                 log.warning("the children of task %s: %s", self._parent.id, warning.detail)

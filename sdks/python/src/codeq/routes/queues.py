@@ -142,7 +142,7 @@ class Queues(Routes):
         return start(self, path("queues", queue, "purge"), {"confirm": queue}, rate, dry_run)
 
     def _delete(self, queue: str) -> Flow[None]:
-        """Deletes a queue with its policy, pause and counters. Needs version 0.4 of the server.
+        """Deletes a queue with its policy, pause and counters.
 
         Raises `Refused` with the code `queue_not_empty` while the queue has live tasks, dead letters or schedules.
         """
@@ -157,7 +157,7 @@ class Queues(Routes):
         return read(StoredPolicy, (yield from self._send("PUT", path("admin", "topics", queue), write(policy))))
 
     def _change_policy(self, queue: str, changes: Policy) -> Flow[StoredPolicy]:
-        """Changes the fields of a policy that are not `None` in `changes`. Needs version 0.4 of the server."""
+        """Changes the fields of a policy that are not `None` in `changes`."""
         return read(StoredPolicy, (yield from self._send("PATCH", path("admin", "topics", queue), write(changes))))
 
     def _delete_policy(self, queue: str) -> Flow[None]:

@@ -53,7 +53,7 @@ class TenantLimits:
 
 
 class Quotas(Routes):
-    """`app.quotas`. Needs version 0.4 of the server."""
+    """`app.quotas`."""
 
     def _get(self, tenant: str) -> Flow[QuotaUsage]:
         """Reads the quota of a tenant and its usage."""

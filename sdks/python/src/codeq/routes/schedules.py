@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("codeq")
 
-UPGRADING = "upgrade_in_progress"
-"""The code with which a cluster refuses a feature that one of its members lacks."""
 SUPERSEDED = (
     "the schedules of %s are unchanged, because a newer list has superseded this one; to roll back, repeat the call when the newer "
     "list has not been declared for 2 minutes, or run a worker with schedule_owner"
@@ -141,7 +139,7 @@ class Schedules(Routes):
 
     def _declare_owned(self, owner: str) -> Flow[Declaration]:
         listed = [{"command": queue, "name": name, **members} for (queue, name), members in sorted(self._declared.items())]
-        answer = yield from self._send("PUT", path("schedule-owners", owner), {"schedules": listed}, final_codes=[UPGRADING])
+        answer = yield from self._send("PUT", path("schedule-owners", owner), {"schedules": listed})
         return read(Declaration, answer)
 
     def _set(self, name: str, task: NewTask, **timing: Unpack[Timing]) -> Flow[Schedule]:

@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from ..calls import pause
 from ..errors import Error, Refused
-from ..routes.schedules import UPGRADING, Schedules
+from ..routes.schedules import Schedules
 
 log = logging.getLogger("codeq")
 
@@ -34,19 +34,11 @@ async def keep_owned(schedules: Schedules, owner: str) -> None:
 
     The list covers all queues of the application. Otherwise the workers of different queues would delete each other's schedules.
     """
-    rest, was_set = 0.5, False
+    rest = 0.5
     while True:
         rest = min(2 * rest, PAUSE_MAX)
         try:
-            try:
-                rest = (await schedules._arepeat_owned(owner)).renew_after
-            except Refused as refusal:
-                if refusal.code not in ("route_not_found", "method_not_allowed", UPGRADING):
-                    raise
-                if not was_set:
-                    await schedules.aset_declared()
-                    log.warning("the server is too old for owners; the schedules of %s are set singly, and none is deleted", owner)
-            was_set = True
+            rest = (await schedules._arepeat_owned(owner)).renew_after
         except Exception as error:
             log.error("cannot declare the schedules of %s; next attempt in %g s: %s", owner, rest, error)
         await asyncio.sleep(rest)

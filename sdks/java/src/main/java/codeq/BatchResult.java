@@ -22,7 +22,7 @@ public final class BatchResult {
         return data.name();
     }
 
-    /** Returns its queue, or null for a child batch and with a server before 0.6. */
+    /** Returns its queue, or null for a child batch. */
     public String queue() {
         return data.command();
     }

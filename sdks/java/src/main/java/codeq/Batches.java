@@ -27,10 +27,6 @@ public final class Batches {
             labels = labels == null ? Map.of() : labels;
             warnings = Wire.list(warnings);
         }
-
-        Batch withWarnings(List<ServerWarning> kept) {
-            return new Batch(id, name, labels, parentId, state, sealed, cancelled, counts, called, createdAt, kept);
-        }
     }
 
     /**
@@ -191,7 +187,7 @@ public final class Batches {
     /**
      * Lists {@link #resultsWith} with only the tasks of {@code queues}, and without child batches.
      *
-     * @throws CodeqException if {@code queues} is empty, or with the code {@code invalid_filter} if the server is older than 0.6
+     * @throws CodeqException if {@code queues} is empty
      */
     public ListPage<BatchResult> resultsOf(String id, List<String> queues, Include... more) {
         if (queues == null || queues.isEmpty() || queues.stream().anyMatch(queue -> queue == null || queue.isEmpty())) {
@@ -204,12 +200,8 @@ public final class Batches {
     private ListPage<BatchResult> readResults(String id, List<String> queues, Include... more) {
         var include = Stream.of(more).map(each -> each.name().toLowerCase(Locale.ROOT)).collect(Collectors.joining(","));
         var query = Wire.object("limit", PAGE_ITEMS, "include", include.isEmpty() ? null : include, "command", queues);
-        return ListPage.read(codeq, PATH + Call.segment(id) + "/results", query, Page.class, page -> {
-            if (queues != null && page.results().stream().anyMatch(data -> data.command() == null)) {
-                throw new CodeqException("invalid_filter", "the server cannot select results by queue; this needs codeq 0.6", true, null);
-            }
-            return page.results().stream().map(data -> new BatchResult(codeq, data)).toList();
-        });
+        return ListPage.read(codeq, PATH + Call.segment(id) + "/results", query, Page.class,
+                page -> page.results().stream().map(data -> new BatchResult(codeq, data)).toList());
     }
 
     /** Sends a request that has no further effect if the client repeats it. */

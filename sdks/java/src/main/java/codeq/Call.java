@@ -100,7 +100,7 @@ final class Call {
         return this;
     }
 
-    /** Asks for an answer without the payloads and results of the request. Older servers ignore that. */
+    /** Asks for an answer without the payloads and results of the request. */
     Call minimal() {
         headers.put("Prefer", "return=minimal");
         return this;

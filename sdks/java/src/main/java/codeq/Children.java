@@ -91,7 +91,6 @@ final class Children {
                 Worker.LOG.log(Level.WARNING, "the children of task " + parent.id() + ": " + warning.detail());
             }
         }
-        // Version 0.4 warns of occurrences, which are not the caller's input.
-        return batch.withWarnings(batch.warnings().stream().filter(each -> !each.field().endsWith("occurrence")).toList());
+        return batch;
     }
 }

@@ -103,7 +103,7 @@ public final class NewTask {
 
     /**
      * Debounces the tasks of the {@link #key}, in place of a {@link #keyMode}. The task replaces one with the key that
-     * waits, and starts after one that runs. The key is also its ordering key. Needs a server of version 0.6.
+     * waits, and starts after one that runs. The key is also its ordering key.
      */
     public NewTask debounced() {
         keyMode = DEBOUNCE;

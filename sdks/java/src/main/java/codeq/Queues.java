@@ -80,9 +80,7 @@ public final class Queues {
         return policy(Call.get(POLICIES + Call.segment(name)));
     }
 
-    /**
-     * Replaces the policy of a queue. Servers before 0.4.0 require priority tiers, attempts and a dead letter topic.
-     */
+    /** Replaces the policy of a queue. */
     public QueuePolicy setPolicy(String name, QueuePolicy policy) {
         return policy(Call.write("PUT", POLICIES + Call.segment(name), policy.wire));
     }

@@ -2,16 +2,11 @@ package codeq;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.List;
-import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
 /** Repeats a declaration of schedules until it or its client is closed; see {@link Schedules#keepDeclared}. */
 public final class ScheduleKeeper implements AutoCloseable {
-    private static final Set<String> UNSUPPORTED =
-            Set.of("route_not_found", "method_not_allowed", "upgrade_in_progress");
     /** The time until the next declaration if no answer names one. */
     private static final long RENEWAL = Duration.ofSeconds(30).toNanos();
     private static final Duration FIRST_ANSWER = Duration.ofSeconds(3);
@@ -19,20 +14,16 @@ public final class ScheduleKeeper implements AutoCloseable {
     private final Client client;
     private final String owner;
     private final Call declaration;
-    /** The calls for single schedules that a server without owners has not accepted yet. */
-    private final List<Call> singles;
     private final Thread thread = Worker.daemon(this::keep, "codeq-schedules");
     private final CountDownLatch firstAnswer = new CountDownLatch(1);
-    private boolean hasWarned;
     private volatile boolean isClosed;
     private volatile boolean isAccepted;
     private volatile CodeqException failure;
 
-    ScheduleKeeper(Client client, String owner, Call declaration, List<Call> singles) {
+    ScheduleKeeper(Client client, String owner, Call declaration) {
         this.client = client;
         this.owner = owner;
         this.declaration = declaration;
-        this.singles = new ArrayList<>(singles);
     }
 
     /** Returns whether a server has accepted the schedules. A newer declaration may be in effect instead. */
@@ -86,37 +77,8 @@ public final class ScheduleKeeper implements AutoCloseable {
 
     /** Returns the time until the next declaration, in nanoseconds. */
     private long declare() {
-        try {
-            var answer = client.send(declaration.ofWorker(0), Schedules.Declaration.class).value();
-            singles.clear();
-            double seconds = answer == null ? 0 : answer.renewAfterSeconds();
-            return seconds > 0 ? (long) (seconds * 1e9) : RENEWAL;
-        } catch (CodeqException refusal) {
-            if (!UNSUPPORTED.contains(refusal.code())) {
-                throw refusal;
-            }
-            setSingly();
-            return RENEWAL;
-        }
-    }
-
-    private void setSingly() {
-        if (!hasWarned) {
-            hasWarned = true;
-            Worker.LOG.log(Level.WARNING, "the cluster does not support owners of schedules; those of \"" + owner
-                    + "\" are set singly, and removed ones remain. Upgrade all servers to 0.5.0");
-        }
-        CodeqException last = null;
-        for (var call : List.copyOf(singles)) {
-            try {
-                client.send(call.ofWorker(0), Json.Raw.class);
-                singles.remove(call);
-            } catch (CodeqException refusal) {
-                last = refusal;
-            }
-        }
-        if (last != null) {
-            throw last;
-        }
+        var answer = client.send(declaration.ofWorker(0), Schedules.Declaration.class).value();
+        double seconds = answer == null ? 0 : answer.renewAfterSeconds();
+        return seconds > 0 ? (long) (seconds * 1e9) : RENEWAL;
     }
 }

@@ -114,7 +114,7 @@ public final class Schedules {
      * @param task cannot have a delay, a start time, an idempotency key or {@link NewTask#expiresAt}
      */
     public Schedule set(String name, Times times, NewTask task) {
-        return codeq.send(setting(new Definition(name, times, task)), Schedule.class);
+        return codeq.send(Call.write("PUT", path(task.queue(), name), wire(new Definition(name, times, task))), Schedule.class);
     }
 
     /**
@@ -132,19 +132,14 @@ public final class Schedules {
 
     /**
      * Repeats {@link #declare} in the background, and waits up to 3 s for the first answer. Failures are logged and
-     * repeated. If the server is older than 0.5.0, each schedule is set once, without an owner.
+     * repeated.
      */
     public ScheduleKeeper keepDeclared(String owner, List<Definition> schedules) {
         return keeper(owner, schedules).start();
     }
 
     ScheduleKeeper keeper(String owner, List<Definition> schedules) {
-        var singles = schedules.stream().map(this::setting).toList();
-        return new ScheduleKeeper(client, owner, declaration(owner, schedules), singles);
-    }
-
-    private Call setting(Definition schedule) {
-        return Call.write("PUT", path(schedule.task().queue(), schedule.name()), wire(schedule));
+        return new ScheduleKeeper(client, owner, declaration(owner, schedules));
     }
 
     private Call declaration(String owner, List<Definition> schedules) {

@@ -34,7 +34,7 @@ public final class TestServer implements AutoCloseable {
      * Starts a program and waits until it is ready.
      *
      * @param flags flags of {@code codeq serve}
-     * @throws IllegalStateException if the program is missing, is older than 0.5.0 or refuses a flag
+     * @throws IllegalStateException if the program is missing or refuses a flag
      */
     public static TestServer start(Path program, String... flags) {
         var command = new ArrayList<>(List.of(program.toString(), "test-server"));
@@ -47,7 +47,7 @@ public final class TestServer implements AutoCloseable {
             }
             process.destroyForcibly();
             throw new IllegalStateException("`" + String.join(" ", command)
-                    + "` did not start; it needs codeq 0.5.0 or later and valid flags. See its standard error");
+                    + "` did not start; it needs codeq 0.7 or later and valid flags. See its standard error");
         } catch (IOException failure) {
             throw new IllegalStateException("cannot run " + program + "; install codeq, or set CODEQ_PROGRAM", failure);
         }

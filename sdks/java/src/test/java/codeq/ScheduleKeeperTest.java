@@ -1,6 +1,5 @@
 package codeq;
 
-import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
 import java.time.Duration;
@@ -9,8 +8,6 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
 
 @Timeout(600)
 class ScheduleKeeperTest {
@@ -39,22 +36,6 @@ class ScheduleKeeperTest {
             assertFalse(worker.isStopped());
             worker.close();
             senders.get(0).join();
-        }
-    }
-
-    @ParameterizedTest
-    @CsvSource({"404, route_not_found", "405, method_not_allowed", "503, upgrade_in_progress"})
-    void setsEachScheduleOnceAtAnOlderServer(int status, String code) throws Exception {
-        var names = new CopyOnWriteArrayList<String>();
-        try (var codeq = RefusalTest.refusing(request -> {
-            if (request.path().contains("/schedule-owners/")) {
-                return refusal(status, code);
-            }
-            names.add(request.path().replaceAll(".*/|\\?.*", ""));
-            return names.size() == 1 ? refusal(503, "no_leader") : null;
-        })) {
-            Time.until(codeq.schedules().keepDeclared("shop", named("x", "y"))::isAccepted);
-            assertEquals(List.of("x", "y", "x"), names);
         }
     }
 }
