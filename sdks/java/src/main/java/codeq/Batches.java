@@ -17,15 +17,20 @@ public final class Batches {
 
     /**
      * A batch as a server returned it. {@code called} contains the callback tasks that it has started. {@code parentId}
-     * is the batch in which this one counts as a task. It can be null, as can {@code name}.
+     * is the batch in which this one counts as a task. {@code finalTask} is the number of the task whose result is that of
+     * the batch. {@code childrenRefused} names the capacity for lack of which its tasks cannot add children now. These
+     * three can be null, as can {@code name} and {@code finishedAt}.
      */
     public record Batch(
             @WireName("batchId") String id, String name, Map<String, String> labels, String parentId, BatchState state, boolean sealed,
-            boolean cancelled, Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings) {
-        /** Replaces absent labels and warnings with empty ones. */
+            boolean cancelled, Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings,
+            List<CallbackState> callbacks, List<Hold> heldBy, Integer finalTask, Instant finishedAt, String childrenRefused) {
+        /** Replaces absent labels and lists with empty ones. */
         public Batch {
             labels = labels == null ? Map.of() : labels;
             warnings = Wire.list(warnings);
+            callbacks = Wire.list(callbacks);
+            heldBy = Wire.list(heldBy);
         }
     }
 
@@ -33,18 +38,24 @@ public final class Batches {
      * The numbers of tasks in a batch. Waiting tasks wait for others or for room, and active ones are in their queues
      * or with workers.
      */
-    public record Counts(int waiting, int active, int completed, int failed, int dead, int cancelled) {}
+    public record Counts(int waiting, int active, int completed, int failed, int dead, int cancelled, int skipped) {}
 
     /** A callback task. {@code when} is {@code ended}, {@code succeeded} or {@code died}. */
     public record Callback(String when, String taskId) {}
 
+    /** A callback task, whether it has started or not. {@code state} is that of a {@link Member}. */
+    public record CallbackState(String when, @WireName("command") String queue, String state, String taskId) {}
+
     /**
      * A task of a batch. {@code state} is {@code WAITING}, {@code ACTIVE}, or the state in which the task has ended.
      * {@code taskId} is null until the task is in its queue. A child batch has {@code childBatchId} instead.
-     * {@code dependsOn} contains the numbers of other members.
+     * {@code dependsOn} contains the numbers of other members, and {@code parent} that of the task that has added it.
+     * {@code heldBy} is the limit at which it waits for capacity. It is {@code outdated} if its inputs have changed.
      */
     public record Member(
-            int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll) {
+            int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll,
+            @WireName("command") String queue, Integer parent, String heldBy, String error, boolean skipped, boolean outdated, int reruns,
+            Instant startedAt, Instant finishedAt) {
         /** Replaces absent dependencies with an empty list. */
         public Member {
             dependsOn = Wire.list(dependsOn);
@@ -61,8 +72,6 @@ public final class Batches {
         /** The tasks with {@link BatchTask#dependsOnAll} and their dependents. */
         FINAL
     }
-
-    private record Holds(List<Hold> heldBy) {}
 
     private record Page(List<Batch> batches, List<Member> tasks, List<Wire.BatchResultData> results) {}
 
@@ -163,7 +172,7 @@ public final class Batches {
 
     /** Reads the limits at which tasks of a batch wait for room. */
     public List<Hold> heldBy(String id) {
-        return Wire.list(codeq.send(Call.get(PATH + Call.segment(id)), Holds.class).heldBy());
+        return get(id).heldBy();
     }
 
     /** Lists the tasks of a batch. */

@@ -13,21 +13,22 @@ public final class BulkOperation {
 
     /**
      * The progress of an operation. {@code state} is {@code RUNNING}, {@code STOPPED}, {@code SUCCEEDED} or
-     * {@code FAILED}. Each processed task is changed or skipped.
+     * {@code FAILED}. Each processed task is changed or skipped; {@code skippedBy} has the reasons. {@code inBatches}
+     * counts the changed tasks that belong to a batch.
      */
     public record Status(
             @WireName("operationId") String id, String kind, String state, boolean dryRun, long processed, long changed, long skipped,
-            String error, List<ServerWarning> warnings) {
-        /** Replaces absent warnings with an empty list. */
+            String error, List<ServerWarning> warnings, Map<String, Long> skippedBy, long inBatches, List<Hold> heldBy) {
+        /** Replaces absent lists and reasons with empty ones. */
         public Status {
             warnings = Wire.list(warnings);
+            skippedBy = skippedBy == null ? Map.of() : skippedBy;
+            heldBy = Wire.list(heldBy);
         }
     }
 
     /** A limit at which a redrive waits for room: {@code maxPending}, {@code maxTasks} or {@code maxBytes}. */
     public record Hold(@WireName("command") String queue, String limit) {}
-
-    private record Holds(List<Hold> heldBy) {}
 
     /** An operation that has no effect before {@link #start}. */
     public static final class Plan {
@@ -120,7 +121,7 @@ public final class BulkOperation {
 
     /** Reads the limits at which the operation now waits for room. */
     public List<Hold> heldBy() {
-        return Wire.list(codeq.send(Call.get(PATH + Call.segment(status.id())), Holds.class).heldBy());
+        return refresh().status.heldBy();
     }
 
     /** Reads the operation again. */

@@ -11,10 +11,22 @@ public final class DeadLetters {
 
     private final Codeq codeq;
 
-    /** The dead letters of one queue that have similar errors. {@link TaskFilter#fingerprint} selects them. */
+    /**
+     * The dead letters of one queue that have similar errors. {@link TaskFilter#fingerprint} selects them.
+     * {@code location} is the application's innermost frame, or null. If the messages differ, {@code title} has
+     * placeholders, {@code variants} has up to 10 messages, and {@code otherCount} counts the tasks with other messages.
+     */
     public record Group(
             @WireName("command") String queue, String error, long count, String fingerprint, Instant firstAt, Instant lastAt,
-            List<String> sampleIds) {}
+            List<String> sampleIds, String title, String location, List<Variant> variants, long otherCount) {
+        /** Replaces absent variants with an empty list. */
+        public Group {
+            variants = Wire.list(variants);
+        }
+    }
+
+    /** The tasks of a group that have the same message. */
+    public record Variant(String message, long count, String fingerprint) {}
 
     /** Groups, the largest first. {@code partial} says that they count only a part of the dead letters. */
     public record Groups(List<Group> groups, boolean partial) {}

@@ -16,9 +16,7 @@ final class LocalWorkers {
 
     record Subscription(List<String> endpoints, List<String> queues) {}
 
-    private record Load(String command, long ready, long inProgress, boolean paused, int waiters) {}
-
-    private record Page(List<Load> queues) {}
+    private record Page(List<Queues.Statistics> queues) {}
 
     private LocalWorkers() {}
 
@@ -32,26 +30,26 @@ final class LocalWorkers {
         long lastActive = begun;
         for (var busy = busyQueues(codeq, url); !busy.isEmpty(); busy = busyQueues(codeq, url)) {
             long now = System.nanoTime();
-            if (busy.stream().anyMatch(queue -> queue.inProgress() > 0 || queue.waiters() == 0)) {
+            if (busy.stream().anyMatch(queue -> queue.leased() > 0 || queue.waiters() == 0)) {
                 lastActive = now;
             }
             if (now - lastActive >= HELD_BACK_AFTER) {
                 return;
             } else if (now - begun >= Client.nanos(longest) || !Client.sleep(POLL)) {
-                var names = busy.stream().map(Load::command).toList();
+                var names = busy.stream().map(Queues.Statistics::name).toList();
                 throw new CodeqException(CodeqException.TIMEOUT, "the queues " + names + " still have tasks", true, null);
             }
         }
     }
 
-    private static List<Load> busyQueues(Codeq codeq, String url) {
+    private static List<Queues.Statistics> busyQueues(Codeq codeq, String url) {
         var names = RUNNING.stream().filter(each -> each.endpoints().contains(url)).flatMap(each -> each.queues().stream()).toList();
         if (names.isEmpty()) {
             return List.of();
         }
         // Single queues could each look idle while a handler of one creates a task in another. A list is one snapshot.
         return ListPage.read(codeq, Queues.PATH, Map.of("limit", 500), Page.class, Page::queues).all()
-                .filter(queue -> names.contains(queue.command()) && (queue.inProgress() > 0 || queue.ready() > 0 && !queue.paused()))
+                .filter(queue -> names.contains(queue.name()) && (queue.leased() > 0 || queue.ready() > 0 && !queue.paused()))
                 .toList();
     }
 }

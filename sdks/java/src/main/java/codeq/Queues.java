@@ -12,11 +12,14 @@ public final class Queues {
 
     private final Codeq codeq;
 
-    /** The numbers of tasks in a queue, and its pause. {@code consumers} is the number of workers that hold tasks. */
+    /**
+     * The numbers of tasks in a queue, and its pause. {@code consumers} is the number of workers that hold tasks, and
+     * {@code waiters} the number of claims that wait for a task.
+     */
     public record Statistics(
             @WireName("command") String name, long ready, long delayed, @WireName("inProgress") long leased, @WireName("dlq") long dead,
             int consumers, long oldestReadyAgeMs, long enqueuedTotal, long completedTotal, long failedTotal, boolean paused,
-            String pauseReason, Instant pausedUntil) {}
+            String pauseReason, Instant pausedUntil, boolean spread, int waiters) {}
 
     /**
      * What the servers know about a worker. {@code agent} is its program, and {@code tasks} the number that it holds.

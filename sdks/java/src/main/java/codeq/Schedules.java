@@ -75,11 +75,14 @@ public final class Schedules {
         }
     }
 
-    /** A schedule as a server returned it. It has either {@code cron} or {@code intervalSeconds}. */
+    /**
+     * A schedule as a server returned it. It has either {@code cron} or {@code intervalSeconds}. {@code owner} is null
+     * unless the schedule is declared.
+     */
     public record Schedule(
             @WireName("command") String queue, String name, String cron, String timeZone, Double intervalSeconds, boolean paused,
             String overlap, Instant startAt, Instant endAt, long runs, Run lastRun, List<Run> nextRuns,
-            List<ServerWarning> warnings) {
+            List<ServerWarning> warnings, String owner, boolean batch) {
         /** Replaces absent warnings with an empty list. */
         public Schedule {
             warnings = Wire.list(warnings);

@@ -28,11 +28,6 @@ public final class Task {
         public Change {
             actor = actor == null ? new Actor(null) : actor;
         }
-
-        /** Creates an entry without an actor. */
-        public Change(String type, Instant at, int attempt, String reason) {
-            this(type, at, attempt, reason, null);
-        }
     }
 
     /** The cause of a change. {@code instance} is the process whose attempt has ended without completing the task, or null. */
@@ -299,7 +294,7 @@ public final class Task {
         return data.parentTaskId();
     }
 
-    /** Returns what the task waits for in its batch, or null; see {@link TaskFilter#waiting}. */
+    /** Returns what the task waits for in the state {@link TaskState#WAITING}, or null. */
     public Waiting waiting() {
         return data.waiting();
     }

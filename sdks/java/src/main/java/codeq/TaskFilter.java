@@ -29,10 +29,10 @@ public final class TaskFilter {
 
     /**
      * Selects the tasks that wait in their batches, in addition to {@link #states}. Such a task has {@link Task#waiting}
-     * and the state {@link TaskState#UNKNOWN}. Its id is a reference, with which it can be read and awaited.
+     * and the state {@link TaskState#WAITING}. Its id is a reference, with which it can be read and awaited.
      */
     public TaskFilter waiting() {
-        return add("state", List.of("WAITING"));
+        return states(TaskState.WAITING);
     }
 
     /** Selects tasks by id. */

@@ -4,6 +4,8 @@ package codeq;
 public enum TaskState {
     /** A state that a later version of the server has introduced. */
     UNKNOWN,
+    /** The task waits in its batch. A list has such a task only if its filter names this state. */
+    WAITING,
     /** The task waits for its start time. */
     DELAYED,
     /** A worker can claim the task. */

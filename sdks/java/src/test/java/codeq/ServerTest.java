@@ -101,7 +101,7 @@ class ServerTest {
         batches.add(id, new NewBatch().task("sum", NewTask.of(queue, 2), "one"));
         assertTrue(batches.seal(id).sealed());
         assertEquals(id, ended.get());
-        assertEquals(new Batches.Counts(0, 0, 2, 0, 0, 0), batches.get(id).counts());
+        assertEquals(new Batches.Counts(0, 0, 2, 0, 0, 0, 0), batches.get(id).counts());
         assertEquals(3, codeq.task(batches.tasks(id).items().get(1).taskId()).await(int.class));
         assertTrue(batches.cancel(batches.create(new NewBatch().open()).id()).cancelled());
     }

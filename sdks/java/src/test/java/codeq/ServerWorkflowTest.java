@@ -1,6 +1,7 @@
 package codeq;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -95,16 +96,17 @@ class ServerWorkflowTest extends WorkflowTest {
             throw JobException.fail("no paper");
         })).id();
         var waiting = codeq.list(TaskFilter.all().batch(id).waiting()).all().toList().get(0);
-        assertEquals(List.of("last", false), List.of(waiting.waiting().name(), waiting.state().hasEnded()));
+        assertEquals(List.of("last", TaskState.WAITING), List.of(waiting.waiting().name(), waiting.state()));
+        assertFalse(waiting.state().hasEnded());
         assertEquals(1, ServerTest.changed(codeq.retryAll(TaskFilter.all().batch(id)).savedState(SavedStateRule.CLEAR).dryRun()));
         assertEquals(List.of(), batches.heldBy(id));
-        assertEquals(0, batches.skip(id, "last").counts().waiting());
+        assertEquals(new Batches.Counts(0, 0, 0, 1, 0, 0, 1), batches.skip(id, "last").counts());
         var results = batches.resultsWith(id, Batches.Include.FINAL).items();
         assertEquals("no paper", results.get(0).error());
         assertTrue(assertThrows(CodeqException.class, () -> results.get(1).result(Object.class)).getMessage().contains("skipped"));
         batches.rerun(id, results.get(0).number());
-        var members = codeq.request("GET", Batches.PATH + Call.segment(id) + "/tasks", null, Json.Raw.class);
-        assertTrue(members.text().contains("\"reruns\":1"), members.text());
+        var member = batches.tasks(id).items().get(0);
+        assertEquals(List.of(1, queue), List.of(member.reruns(), member.queue()));
     }
 
     @Test

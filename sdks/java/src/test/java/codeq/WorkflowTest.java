@@ -82,7 +82,7 @@ class WorkflowTest {
                 .consume(queue + "-sum", Object.class, (payload, job) -> total.complete(
                         job.batchResults().filter(each -> each.childBatchId() == null).mapToInt(each -> each.result(int.class)).sum()));
         var batch = run(new NewBatch().task(BatchTask.of(NewTask.of(queue + "-sum", null)).dependsOnAll()).task(NewTask.of(queue, 0)), worker);
-        assertEquals(List.of(BatchState.SUCCEEDED, new Batches.Counts(0, 0, 6, 0, 0, 0)), List.of(batch.state(), batch.counts()));
+        assertEquals(List.of(BatchState.SUCCEEDED, new Batches.Counts(0, 0, 6, 0, 0, 0, 0)), List.of(batch.state(), batch.counts()));
         assertEquals(List.of(1, 4, 113), List.of(steps.get(), leaves.get(), total.get()));
         var child = children.get(1);
         assertEquals(List.of(children.get(0).id(), batch.id(), "child"), List.of(child.id(), child.parentId(), child.name()));
@@ -104,7 +104,7 @@ class WorkflowTest {
                 seen.complete(job.task().dependsOn());
             }
         }));
-        assertEquals(List.of(BatchState.FAILED, new Batches.Counts(1, 0, 2, 1, 0, 1)), List.of(batch.state(), batch.counts()));
+        assertEquals(List.of(BatchState.FAILED, new Batches.Counts(1, 0, 2, 1, 0, 1, 0)), List.of(batch.state(), batch.counts()));
         var states = seen.get().stream().map(Task.Dependency::state).toList();
         assertEquals(List.of(TaskState.COMPLETED, TaskState.FAILED, TaskState.CANCELLED), states);
         assertNull(seen.get().get(2).taskId());

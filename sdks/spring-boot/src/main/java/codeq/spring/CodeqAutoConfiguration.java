@@ -18,7 +18,6 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingClass;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
-import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
 import org.springframework.boot.health.contributor.Health;
 import org.springframework.boot.health.contributor.HealthIndicator;
@@ -103,18 +102,14 @@ public final class CodeqAutoConfiguration {
     @Bean
     CodeqWorker codeqWorker(
             Codeq codeq, ObjectProvider<WorkerClient> workerClient, CodeqProperties properties,
-            Declarations declarations, ObjectProvider<CodeqCustomizer> customizers, Environment environment) {
+            Declarations declarations, ObjectProvider<CodeqCustomizer> customizers) {
         var client = workerClient.getIfAvailable(() -> new WorkerClient(codeq)).codeq();
-        // A new component of CodeqProperties.Worker would break the record patterns of programs.
-        boolean countsInterrupted = Binder.get(environment).bind("codeq.worker.count-interrupted", Boolean.class).orElse(false);
-        return new CodeqWorker(client, properties.worker(), declarations, customizers.orderedStream().toList(), countsInterrupted);
+        return new CodeqWorker(client, properties.worker(), declarations, customizers.orderedStream().toList());
     }
 
     @Bean
-    ScheduleSetter codeqScheduleSetter(
-            Codeq codeq, CodeqProperties properties, Declarations declarations, Environment environment) {
-        var owner = environment.getProperty("codeq.schedules.owner");
-        return new ScheduleSetter(codeq, declarations, properties.schedules(), owner);
+    ScheduleSetter codeqScheduleSetter(Codeq codeq, CodeqProperties properties, Declarations declarations) {
+        return new ScheduleSetter(codeq, declarations, properties.schedules());
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -4,7 +4,6 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -26,17 +25,6 @@ public record CodeqProperties(
         Duration retryFor, @DefaultValue("2s") Duration healthTimeout, @DefaultValue Worker worker,
         @DefaultValue Schedules schedules) {
 
-    /** Takes all properties. */
-    @ConstructorBinding
-    public CodeqProperties {}
-
-    /** Takes the properties of an application whose worker has no token of its own. */
-    public CodeqProperties(
-            List<String> endpoints, String token, Path tokenFile, Duration retryFor, Duration healthTimeout,
-            Worker worker, Schedules schedules) {
-        this(endpoints, token, tokenFile, null, null, retryFor, healthTimeout, worker, schedules);
-    }
-
     /**
      * The properties below {@code codeq.worker}.
      *
@@ -47,17 +35,19 @@ public record CodeqProperties(
      * @param grace Time that running handlers have when the application stops. Then they are interrupted. Default: 25s.
      * @param maxOverdue Number of handlers that may run without a slot after their time limit. Default: 100.
      * @param instance Name of this process at the server. Default: the host and the process id.
+     * @param countInterrupted Whether an attempt fails if the stop of the application interrupts it. Otherwise, the attempt does not count.
      */
     public record Worker(
             @DefaultValue("true") boolean enabled, @DefaultValue List<String> queues, Integer slots, Duration lease, Duration grace,
-            Integer maxOverdue, String instance) {}
+            Integer maxOverdue, String instance, @DefaultValue("false") boolean countInterrupted) {}
 
     /**
      * The properties below {@code codeq.schedules}.
      *
      * @param enabled Whether this process sets the declared schedules when it starts. That needs a producer's token.
+     * @param owner Name under which the application declares its schedules. The server deletes the owner's other ones.
      */
-    public record Schedules(@DefaultValue("true") boolean enabled) {}
+    public record Schedules(@DefaultValue("true") boolean enabled, String owner) {}
 
     /** Omits the tokens. */
     @Override

@@ -20,17 +20,13 @@ public final class CodeqWorker implements SmartLifecycle {
     private final CodeqProperties.Worker properties;
     private final Declarations declarations;
     private final List<CodeqCustomizer> customizers;
-    private final boolean countsInterrupted;
     private volatile Worker worker;
 
-    CodeqWorker(
-            Codeq codeq, CodeqProperties.Worker properties, Declarations declarations, List<CodeqCustomizer> customizers,
-            boolean countsInterrupted) {
+    CodeqWorker(Codeq codeq, CodeqProperties.Worker properties, Declarations declarations, List<CodeqCustomizer> customizers) {
         this.codeq = codeq;
         this.properties = properties;
         this.declarations = declarations;
         this.customizers = customizers;
-        this.countsInterrupted = countsInterrupted;
     }
 
     /** Returns the worker of the latest start, if there was one. */
@@ -50,7 +46,7 @@ public final class CodeqWorker implements SmartLifecycle {
         if (isRunning() || queues.isEmpty()) {
             return;
         }
-        var builder = codeq.worker().countInterrupted(countsInterrupted);
+        var builder = codeq.worker().countInterrupted(properties.countInterrupted());
         queues.forEach(queue -> declarations.handlers().get(queue).addTo(builder));
         Optional.ofNullable(properties.slots()).ifPresent(builder::slots);
         Optional.ofNullable(properties.lease()).ifPresent(builder::lease);

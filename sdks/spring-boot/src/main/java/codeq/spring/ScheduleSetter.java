@@ -29,12 +29,12 @@ final class ScheduleSetter implements SmartLifecycle {
     private volatile boolean isRunning;
     private volatile IllegalStateException refusal;
 
-    ScheduleSetter(Codeq codeq, Declarations declarations, CodeqProperties.Schedules properties, String owner) {
+    ScheduleSetter(Codeq codeq, Declarations declarations, CodeqProperties.Schedules properties) {
         this.codeq = codeq.within(CALL);
         this.declarations = declarations;
         isEnabled = properties.enabled();
         hasServer = !(codeq instanceof TestCodeq);
-        this.owner = owner;
+        owner = properties.owner();
     }
 
     /** Returns the number of schedules that are not set yet. */
