@@ -95,7 +95,7 @@ test("see and drain worker processes", async ({ dashboard, cluster }) => {
     dashboard.getByRole("row", { name: /web-7:71/ }),
     dashboard.getByRole("row", { name: /web-8:81/ }),
   ];
-  await expect(one).toContainText(/host web-7, worker sync-1codeq-python\/0.4.0.*Busy.*1 of 8.*test.held …/);
+  await expect(one).toContainText(/host web-7, worker sync-1codeq-python\/0.7.0.*Busy.*1 of 8.*test.held …/);
 
   await one.getByRole("button", { name: "Drain" }).click();
   const dialog = dashboard.getByRole("dialog");

@@ -59,7 +59,7 @@ func AddTasksWith(ctx context.Context, tasks []BatchTask, options AddOptions) er
 	var numbers []int
 	isLong := !isOnePart(texts)
 	if key == "" {
-		// Version 0.4 recognises a part only by its key, and has recorded it, so it must not change.
+		// Stored batches have recorded the key of each part, so it must not change.
 		parts.key = digest(texts)
 		hasKeys := slices.ContainsFunc(tasks, func(task BatchTask) bool { return task.Key != "" })
 		numbers = current.children.number(texts, isLong || hasKeys)

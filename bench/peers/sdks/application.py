@@ -14,7 +14,7 @@ from typing import NamedTuple
 from running import build, note, parse_options, run_main, start_program
 from servers import Codeq, Failure, Redis
 
-RELEASE, RELEASE_COMMIT = "0.5.0", "0bc8750"
+RELEASE, RELEASE_COMMIT = "0.6.0", "0ccf4c99"
 SECONDS = 3
 BAR_MAX = 48
 """Length of the longest bar in characters."""

@@ -14,7 +14,7 @@ import java.util.stream.Stream;
 /**
  * Derives the key of a request from its content.
  *
- * <p>Version 0.4 recognises children only by this key, and has recorded it, so it must not change. It ignores the
+ * <p>Stored batches have recorded this key, so it must not change. It ignores the
  * order of the members in a payload, which for {@link Map#of} differs between processes.
  */
 final class ContentKey {
