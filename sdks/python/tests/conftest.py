@@ -3,7 +3,7 @@
 import os
 import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
@@ -41,3 +41,11 @@ def app(server: Server) -> Iterator[Codeq]:
 def forgotten_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     """No test inherits the preferred endpoint or the session of another one."""
     monkeypatch.setattr("codeq.nodes._known", {})
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Escapes the lone surrogates that some tests log. The processes of pytest-xdist cannot send them."""
+    report = yield
+    report.sections = [(title, text.encode(errors="backslashreplace").decode()) for title, text in report.sections]
+    return report

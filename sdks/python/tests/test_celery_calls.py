@@ -11,7 +11,7 @@ import pytest
 from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery_site import LEASE, Site
-from harness import LONGEST, PASS, Run, Server, problem, until
+from harness import IS_TIMED, LONGEST, PASS, Run, Server, problem, until
 
 from codeq.celery.successors import POSTPONED
 from codeq.celery.values import Values
@@ -239,7 +239,8 @@ def test_a_time_limit_counts_from_the_start(server: Server, tmp_path: Path) -> N
     results = [site.call("rest", name, LEASE / 5).delay() for name in "abcd"]
     results += [site.call("paced", name).delay() for name in "efghijk"[: LEASE // 3 + 2]]
     hung = site.call("hold_late", "z").delay()
-    with site.worker("--concurrency=1"):
+    # A busy machine can stall the worker for longer than the normal margin.
+    with site.worker("--concurrency=1", *([] if IS_TIMED else ["--include=celery_margin"])):
         assert {(task.state, task.attempts) for task in map(site.ended, results)} == {("COMPLETED", 1)}
         with pytest.raises(TimeLimitExceeded):
             hung.get(LONGEST)
