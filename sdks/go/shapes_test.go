@@ -63,7 +63,7 @@ var shapes = []struct {
 	{cancellation{}, "Cancel", ``},
 	{childrenRequest{}, "Children", ``},
 	{claimRequest{}, "ClaimBatch", `command freeSlots`},
-	{declaredSchedule{}, "DeclaredSchedule", ``},
+	{declaredSchedule{}, "DeclaredSchedule", `countsFromStart`},
 	{heartbeat{}, "HeartbeatItem", `progress progressText`},
 	{outcome{}, "ResultItem", ``},
 	{problem{}, "Problem", `hint leader leaderId numbers operation retryAfterSeconds scope title type`},
@@ -71,7 +71,7 @@ var shapes = []struct {
 	{wireBatch{}, "NewBatch", ``},
 	{wireBatchTask{}, "BatchTask NewTask", `occurrence`},
 	{wireDependency{}, "NewDependency", ``},
-	{wireSchedule{}, "NewSchedule", ``},
+	{wireSchedule{}, "NewSchedule", `countsFromStart`},
 	{wireTask{}, "NewTask", ``},
 }
 

@@ -85,10 +85,10 @@ def test_the_handler_of_logging_finds_the_task(app: Codeq, logger: logging.Logge
     assert [entry.instance for entry in app.history(tasks[0].id) if entry.type == "dead"] == ["logs-1"]
 
 
-def test_a_server_without_logs_causes_one_warning(servers: Run, caplog: pytest.LogCaptureFixture) -> None:
-    with servers.scene("old-server"):
+def test_refused_logs_cause_one_warning(servers: Run, caplog: pytest.LogCaptureFixture) -> None:
+    with servers.scene("refused-logs"):
         app = Codeq(servers.proxy(servers.server, lambda call: problem(403, "missing_scope") if call.is_log() else PASS).url)
-        talk = app.task("logs.old")(lambda: current_job().log("hello"))
+        talk = app.task("logs.refused")(lambda: current_job().log("hello"))
         with app.worker():
             assert [app.wait(talk.create().id, LONGEST).state for _ in range(3)] == ["COMPLETED"] * 3
     assert caplog.text.count("cannot store its log") == 1

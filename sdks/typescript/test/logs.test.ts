@@ -67,7 +67,7 @@ for (const mode of ["process", "thread"] as const) {
   });
 }
 
-test("a server without logs causes one warning", async (t) => {
+test("refused logs cause one warning", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => undefined);
   const waiting = ["a", "b"].map((id) => ({ id, command: "mail", leaseToken: id, leaseMs: 600_000 }));
   let refusals = 0;
@@ -75,7 +75,7 @@ test("a server without logs causes one warning", async (t) => {
     const answer = (value: object, status = 200): void => void response.writeHead(status).end(JSON.stringify(value));
     if (url.includes("/claim")) answer({ tasks: waiting.splice(0, 1) });
     else if (url.includes("/results")) answer({ results: [{ result: { status: "COMPLETED" } }, { result: { status: "COMPLETED" } }] });
-    else answer({ code: "task_not_found", detail: `refusal ${(refusals += 1)}`, definite: true }, 404);
+    else answer({ code: "missing_scope", detail: `refusal ${(refusals += 1)}`, definite: true }, 403);
   });
   t.after(fake.stop);
   await using codeq = new Codeq({ endpoints: fake.url });

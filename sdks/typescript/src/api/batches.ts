@@ -1,6 +1,5 @@
 /** Batches: groups of tasks with a common end. Their tasks can depend on each other. */
 import { checkNames, seconds } from "../checks.js";
-import { CodeqError } from "../errors.js";
 import type { Handlers, PayloadFor } from "../handlers.js";
 import type { Middleware } from "../middleware.js";
 import { guarded } from "../missing-results.js";
