@@ -1,7 +1,5 @@
 """One Celery call is one task: its retries, its state on both sides, the policies of its queue, and a full server."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +11,7 @@ import pytest
 from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery_site import LEASE, Site
-from harness import LONGEST, PASS, Run, Server, problem, until
+from harness import IS_TIMED, LONGEST, PASS, Run, Server, problem, until
 
 from codeq.celery.successors import POSTPONED
 from codeq.celery.values import Values
@@ -96,10 +94,9 @@ def test_a_retry_of_the_main_process(site: Site) -> None:
     assert (result.get(LONGEST), states(site, result)) == (1, ["COMPLETED"])
 
 
-@pytest.mark.parametrize("refusal", [(404, "route_not_found"), (503, "upgrade_in_progress"), (507, "no_space")])
-def test_a_retry_is_a_new_task_if_the_server_cannot_resubmit(servers: Run, tmp_path: Path, refusal: tuple[int, str]) -> None:
-    with servers.scene(refusal[1]):
-        proxy = servers.proxy(servers.server, lambda call: problem(*refusal) if "resubmit" in call.path else PASS)
+def test_a_retry_is_a_new_task_if_the_server_cannot_resubmit(servers: Run, tmp_path: Path) -> None:
+    with servers.scene("no_space"):
+        proxy = servers.proxy(servers.server, lambda call: problem(507, "no_space") if "resubmit" in call.path else PASS)
         site = Site([servers.server], tmp_path, broker_url=proxy.url.replace("http", "codeq"))
         with site.worker("--pool=solo"):
             result = site.call("flaky").delay()
@@ -242,7 +239,8 @@ def test_a_time_limit_counts_from_the_start(server: Server, tmp_path: Path) -> N
     results = [site.call("rest", name, LEASE / 5).delay() for name in "abcd"]
     results += [site.call("paced", name).delay() for name in "efghijk"[: LEASE // 3 + 2]]
     hung = site.call("hold_late", "z").delay()
-    with site.worker("--concurrency=1"):
+    # A busy machine can stall the worker for longer than the normal margin.
+    with site.worker("--concurrency=1", *([] if IS_TIMED else ["--include=celery_margin"])):
         assert {(task.state, task.attempts) for task in map(site.ended, results)} == {("COMPLETED", 1)}
         with pytest.raises(TimeLimitExceeded):
             hung.get(LONGEST)

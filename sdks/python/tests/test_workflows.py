@@ -1,7 +1,5 @@
 """Batches that grow, fail and are listed, and tasks that resume. Most tests run against a server and in the test mode."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess
@@ -436,7 +434,6 @@ def test_a_failed_dependency_has_the_value_none(app: Codeq, finish: Finish) -> N
 
 
 def test_plain_dependencies_are_sent_as_names() -> None:
-    """A server of version 0.3 knows nothing else."""
     assert NewTask("a", 1).after("b").members(in_batch=True) == {"command": "a", "payload": 1, "dependsOn": ["b"]}
 
 

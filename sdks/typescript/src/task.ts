@@ -52,7 +52,7 @@ export type RoomLimit = "maxPending" | "maxTasks" | "maxBytes";
 
 /**
  * What happens to tasks at a `RoomLimit`. With `wait`, they wait for free capacity. With `refuse`, the server refuses new
- * tasks with status 429, and a bulk redrive skips a task. The server's setting `defaults` selects the default.
+ * tasks with status 429, and a bulk redrive skips a task. Default: `wait`.
  */
 export type WhenFull = "wait" | "refuse";
 
@@ -82,7 +82,7 @@ export interface CreateOptions {
    * - `window`: for a day. The default.
    * - `untilEnded`: until the task has ended.
    * - `replace`: the same, but a new task replaces one that still waits. While the task runs, a new one is discarded.
-   * - `debounce`: like `replace`, but while the task runs, a new one waits for it. It needs a server of version 0.6.
+   * - `debounce`: like `replace`, but while the task runs, a new one waits for it.
    *
    * Each mode except `window` needs an `idempotencyKey`.
    */

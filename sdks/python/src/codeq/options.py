@@ -1,7 +1,5 @@
 """Tasks to create, and their options."""
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Callable, Mapping
@@ -30,7 +28,7 @@ KeyMode = Literal["window", "untilEnded", "replace", "debounce"]
 - `window`: for a time after the creation, normally a day.
 - `untilEnded`: until the task has ended.
 - `replace`: the same, but a new task replaces one that still waits. While the task runs, a new one is discarded.
-- `debounce`: like `replace`, but while the task runs, a new one waits for it. It needs a server of version 0.6.
+- `debounce`: like `replace`, but while the task runs, a new one waits for it.
 """
 
 
@@ -39,7 +37,7 @@ SavedState = Literal["keep", "clear"]
 
 
 OnRedrive = Literal["repeat", "keep"]
-"""What a redrive in a batch does. The server's setting `defaults` selects the default.
+"""What a redrive in a batch does. Default: `repeat`.
 
 - `repeat`: it also repeats the tasks and callbacks that followed from the failure.
 - `keep`: it repeats none of them, and the batch creates each callback once.
@@ -47,7 +45,7 @@ OnRedrive = Literal["repeat", "keep"]
 
 
 WhenFull = Literal["wait", "refuse"]
-"""What happens to tasks at `max_pending` or at a quota. The server's setting `defaults` selects the default.
+"""What happens to tasks at `max_pending` or at a quota. Default: `wait`.
 
 - `wait`: they wait for free capacity.
 - `refuse`: the server refuses new tasks with status 429, and a bulk redrive skips a task.

@@ -1,7 +1,5 @@
 """The quotas and limits of tenants. Reading them needs the cluster role `viewer`, and setting them `operator`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ..calls import Flow
@@ -55,7 +53,7 @@ class TenantLimits:
 
 
 class Quotas(Routes):
-    """`app.quotas`. Needs version 0.4 of the server."""
+    """`app.quotas`."""
 
     def _get(self, tenant: str) -> Flow[QuotaUsage]:
         """Reads the quota of a tenant and its usage."""

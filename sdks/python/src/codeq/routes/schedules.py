@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("codeq")
 
-UPGRADING = "upgrade_in_progress"
-"""The code with which a cluster refuses a feature that one of its members lacks."""
 SUPERSEDED = (
     "the schedules of %s are unchanged, because a newer list has superseded this one; to roll back, repeat the call when the newer "
     "list has not been declared for 2 minutes, or run a worker with schedule_owner"
@@ -42,9 +40,7 @@ class Timing(TypedDict, total=False):
     batch: bool
     """Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch."""
     start_at: datetime
-    """No run is earlier."""
-    counts_from_start: bool
-    """Whether `every` counts from `start_at` instead of from 1970. The server's setting `defaults` selects the default."""
+    """No run is earlier. `every` counts from this time, or without it from 1970."""
     end_at: datetime
     """No run is later."""
 
@@ -143,7 +139,7 @@ class Schedules(Routes):
 
     def _declare_owned(self, owner: str) -> Flow[Declaration]:
         listed = [{"command": queue, "name": name, **members} for (queue, name), members in sorted(self._declared.items())]
-        answer = yield from self._send("PUT", path("schedule-owners", owner), {"schedules": listed}, final_codes=[UPGRADING])
+        answer = yield from self._send("PUT", path("schedule-owners", owner), {"schedules": listed})
         return read(Declaration, answer)
 
     def _set(self, name: str, task: NewTask, **timing: Unpack[Timing]) -> Flow[Schedule]:
@@ -182,6 +178,8 @@ class Schedules(Routes):
 
 
 def _members(task: NewTask, timing: Timing) -> dict[str, object]:
+    if "counts_from_start" in timing:
+        raise TypeError("remove counts_from_start; to count from 1970, give a start_at on a multiple of the interval")
     if unknown := timing.keys() - Timing.__annotations__.keys():
         raise TypeError(f"unknown argument {unknown.pop()!r}; a schedule takes {', '.join(Timing.__annotations__)}")
     if ("cron" in timing) == ("every" in timing):
@@ -189,8 +187,7 @@ def _members(task: NewTask, timing: Timing) -> dict[str, object]:
     members = task.members()
     del members["command"]
     every = seconds(timing["every"]) if "every" in timing else None
-    interval = {"intervalSeconds": every, "countsFromStart": timing.get("counts_from_start")}
-    times = {"cron": timing.get("cron"), "timeZone": timing.get("time_zone"), **interval}
+    times = {"cron": timing.get("cron"), "timeZone": timing.get("time_zone"), "intervalSeconds": every}
     bounds = {"startAt": timing.get("start_at"), "endAt": timing.get("end_at")}
     period = {name: timestamp(time) for name, time in bounds.items() if time is not None}
     schedule = {"task": members, "missed": timing.get("missed"), "overlap": timing.get("overlap"), **times, **period}

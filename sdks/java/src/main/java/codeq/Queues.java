@@ -12,11 +12,14 @@ public final class Queues {
 
     private final Codeq codeq;
 
-    /** The numbers of tasks in a queue, and its pause. {@code consumers} is the number of workers that hold tasks. */
+    /**
+     * The numbers of tasks in a queue, and its pause. {@code consumers} is the number of workers that hold tasks, and
+     * {@code waiters} the number of claims that wait for a task.
+     */
     public record Statistics(
             @WireName("command") String name, long ready, long delayed, @WireName("inProgress") long leased, @WireName("dlq") long dead,
             int consumers, long oldestReadyAgeMs, long enqueuedTotal, long completedTotal, long failedTotal, boolean paused,
-            String pauseReason, Instant pausedUntil) {}
+            String pauseReason, Instant pausedUntil, boolean spread, int waiters) {}
 
     /**
      * What the servers know about a worker. {@code agent} is its program, and {@code tasks} the number that it holds.
@@ -80,9 +83,7 @@ public final class Queues {
         return policy(Call.get(POLICIES + Call.segment(name)));
     }
 
-    /**
-     * Replaces the policy of a queue. Servers before 0.4.0 require priority tiers, attempts and a dead letter topic.
-     */
+    /** Replaces the policy of a queue. */
     public QueuePolicy setPolicy(String name, QueuePolicy policy) {
         return policy(Call.write("PUT", POLICIES + Call.segment(name), policy.wire));
     }

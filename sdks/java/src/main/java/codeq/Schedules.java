@@ -62,18 +62,9 @@ public final class Schedules {
             return this;
         }
 
-        /** Sets the time before which the schedule does not run. */
+        /** Sets the time before which the schedule does not run. An interval counts from it, or else from 1970. */
         public Times startAt(Instant time) {
             wire.put("startAt", time.toString());
-            return this;
-        }
-
-        /**
-         * Sets whether the interval counts from {@link #startAt} instead of from 1970. The server's setting
-         * {@code defaults} selects the default.
-         */
-        public Times countsFromStart(boolean countsFromStart) {
-            wire.put("countsFromStart", countsFromStart);
             return this;
         }
 
@@ -84,11 +75,14 @@ public final class Schedules {
         }
     }
 
-    /** A schedule as a server returned it. It has either {@code cron} or {@code intervalSeconds}. */
+    /**
+     * A schedule as a server returned it. It has either {@code cron} or {@code intervalSeconds}. {@code owner} is null
+     * unless the schedule is declared.
+     */
     public record Schedule(
             @WireName("command") String queue, String name, String cron, String timeZone, Double intervalSeconds, boolean paused,
             String overlap, Instant startAt, Instant endAt, long runs, Run lastRun, List<Run> nextRuns,
-            List<ServerWarning> warnings) {
+            List<ServerWarning> warnings, String owner, boolean batch) {
         /** Replaces absent warnings with an empty list. */
         public Schedule {
             warnings = Wire.list(warnings);
@@ -123,7 +117,7 @@ public final class Schedules {
      * @param task cannot have a delay, a start time, an idempotency key or {@link NewTask#expiresAt}
      */
     public Schedule set(String name, Times times, NewTask task) {
-        return codeq.send(setting(new Definition(name, times, task)), Schedule.class);
+        return codeq.send(Call.write("PUT", path(task.queue(), name), wire(new Definition(name, times, task))), Schedule.class);
     }
 
     /**
@@ -141,19 +135,14 @@ public final class Schedules {
 
     /**
      * Repeats {@link #declare} in the background, and waits up to 3 s for the first answer. Failures are logged and
-     * repeated. If the server is older than 0.5.0, each schedule is set once, without an owner.
+     * repeated.
      */
     public ScheduleKeeper keepDeclared(String owner, List<Definition> schedules) {
         return keeper(owner, schedules).start();
     }
 
     ScheduleKeeper keeper(String owner, List<Definition> schedules) {
-        var singles = schedules.stream().map(this::setting).toList();
-        return new ScheduleKeeper(client, owner, declaration(owner, schedules), singles);
-    }
-
-    private Call setting(Definition schedule) {
-        return Call.write("PUT", path(schedule.task().queue(), schedule.name()), wire(schedule));
+        return new ScheduleKeeper(client, owner, declaration(owner, schedules));
     }
 
     private Call declaration(String owner, List<Definition> schedules) {

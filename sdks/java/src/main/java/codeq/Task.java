@@ -28,11 +28,6 @@ public final class Task {
         public Change {
             actor = actor == null ? new Actor(null) : actor;
         }
-
-        /** Creates an entry without an actor. */
-        public Change(String type, Instant at, int attempt, String reason) {
-            this(type, at, attempt, reason, null);
-        }
     }
 
     /** The cause of a change. {@code instance} is the process whose attempt has ended without completing the task, or null. */
@@ -299,7 +294,7 @@ public final class Task {
         return data.parentTaskId();
     }
 
-    /** Returns what the task waits for in its batch, or null; see {@link TaskFilter#waiting}. */
+    /** Returns what the task waits for in the state {@link TaskState#WAITING}, or null. */
     public Waiting waiting() {
         return data.waiting();
     }
@@ -472,7 +467,7 @@ public final class Task {
     }
 
     /**
-     * Redrives the task with or without force. Otherwise, the server's setting {@code defaults} decides.
+     * Redrives the task with or without force. The other forms of this method use no force.
      *
      * @param rule the rule for the saved state, or null
      * @param isForced whether to ignore unique keys, the order, the size limit and the state of the batch
