@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base::rows::TableId;
 use base::{Millis, Position, ShardId};
 use cluster::view::{BUILD, NodeView};
-use cluster::{Freshness, Readers, Time};
+use cluster::{Freshness, Readers, TimeLimit};
 use queue::TaskView;
 use queue::admission::Demand;
 use queue::bulk::steps::Ahead;
@@ -189,7 +189,7 @@ impl BulkSteps {
         if let Some((has_all, _)) = self.counts.get(&key).filter(|(_, until)| begun < *until) {
             return *has_all;
         }
-        let count = move |readers: &mut Readers, time: &Time| {
+        let count = move |readers: &mut Readers, time: &TimeLimit| {
             let Some(reader) = readers.get_mut(&shard) else { return Ok(Some(())) };
             let rows_max = if time.is_last() { u64::MAX } else { QUICK_COUNT_MAX };
             Ok(reader.rows.verify_row_counts(&tables, rows_max)?.then_some(()))
@@ -201,7 +201,7 @@ impl BulkSteps {
 
     /// Performs a search. Returns `None` if the checkpoint cannot be read at the moment.
     async fn find(&self, shard: ShardId, mut listing: Listing) -> Option<(Vec<TaskView>, Places, Reached)> {
-        let look = move |readers: &mut Readers, time: &Time| {
+        let look = move |readers: &mut Readers, time: &TimeLimit| {
             let Some(reader) = readers.get_mut(&shard) else { return Ok(Some(None)) };
             match listing.read(vec![(shard, &mut *reader.rows)], &|| time.is_left()) {
                 Ok(Reached::OutOfTime) if !time.is_last() => Ok(None),

@@ -66,8 +66,6 @@ pub use base::machine::{Admission, Effects, EntryInfo, NextDue, ShardInfo, State
 pub use base::rows as checkpoint;
 pub use base::{Incarnation, Index, LeaseTime, Millis, Position, ScheduleTime, ShardId, Stamps, Term, codec};
 pub use checkpoints::readers::RowsUnavailable;
-/// The name of earlier releases.
-pub use checkpoints::scans::TimeLimit as Time;
 pub use checkpoints::scans::{Reader, Readers, TimeLimit};
 pub use clock::Clock;
 pub use config::{Data, Durability, Hooks, NodeConfig, PeerConfig, Room, StartOptions};

@@ -7,9 +7,6 @@ use replica::Election;
 
 use crate::events::Event;
 
-/// The name of earlier releases.
-pub use self::ElectionEvents as Told;
-
 /// An election with its events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectionEvents {

@@ -167,7 +167,7 @@ pub(super) fn timelines<S: StateMachine>(
         let records = handle.elections(group);
         all.extend(timeline::elections(group, records.iter(), events));
     }
-    let began = |timeline: &timeline::Told| match (&timeline.election, timeline.events.last()) {
+    let began = |timeline: &timeline::ElectionEvents| match (&timeline.election, timeline.events.last()) {
         (Some(election), _) => election.won_at.0 << 16,
         (None, Some(event)) => event.hlc,
         (None, None) => 0,
@@ -179,7 +179,7 @@ pub(super) fn timelines<S: StateMachine>(
         let node = filters.node.as_ref().is_none_or(|node| event.node == *node);
         node && filters.level.is_none_or(|level| event.level >= level)
     };
-    let view = |timeline: &timeline::Told| ToldView {
+    let view = |timeline: &timeline::ElectionEvents| ToldView {
         election: timeline.election.as_ref().map(|election| ElectionView::of(timeline.group, election)),
         group: timeline.group.0,
         term: timeline.term,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::machine::StateMachine;
-use base::{Millis, ShardId};
+use base::ShardId;
 use replica::Member;
 use replica::forming::{ClusterId, Plan, Proposal};
 use storage::StorageError;
@@ -47,15 +47,6 @@ impl<S: StateMachine> Node<S> {
     /// The directory cannot be used or does not fit the configuration.
     pub fn start(config: NodeConfig, hooks: Hooks<S>) -> Result<Node<S>, StartError> {
         Node::start_with(config, hooks, StartOptions::default())
-    }
-
-    /// Like [`Node::start`], which verifies all rows of the checkpoints every 6 hours, with another interval. 0
-    /// disables the scrub.
-    ///
-    /// # Errors
-    /// The directory cannot be used or does not fit the configuration.
-    pub fn start_with_scrub(config: NodeConfig, hooks: Hooks<S>, interval: Millis) -> Result<Node<S>, StartError> {
-        Node::start_with(config, hooks, StartOptions { scrub_interval: interval, ..StartOptions::default() })
     }
 
     /// Like [`Node::start`], with further settings.

@@ -4,7 +4,7 @@ use api::v1::resources::BatchPage;
 use api::{ApiResult, Code, Problem};
 use base::ScheduleTime;
 use base::codec::{Malformed, Reader, Write};
-use cluster::Time;
+use cluster::TimeLimit;
 use queue::batches::listing::{BatchFilter, BatchSearch, Place};
 use queue::batches::{BatchState, batch_id};
 use queue::search::Filter;
@@ -56,7 +56,7 @@ impl Batches {
         let reading = options.reading(&self.shards, Consistency::Stale)?;
         let tenant = caller.tenant();
         let search = BatchSearch { tenant: tenant.clone(), filter, after: page.start(read_place)?, limit: page.limit };
-        let read = move |rows: Rows<'_>, time: &Time| {
+        let read = move |rows: Rows<'_>, time: &TimeLimit| {
             let found = search.read(rows, &|| time.is_left())?;
             Ok((!found.is_partial || time.is_last()).then_some(found))
         };

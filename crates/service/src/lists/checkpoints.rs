@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use api::ApiResult;
 use base::ShardId;
-use cluster::{Readers, RowReader, StorageError, Time, Unavailable};
+use cluster::{Readers, RowReader, StorageError, TimeLimit, Unavailable};
 use queue::TaskView;
 use queue::listing::{Listing, Order, PAGE_BYTES_MAX, Place, Reached, Search, Unlisted, WaitingTasks};
 use queue::search::Filter;
@@ -73,7 +73,7 @@ pub(crate) async fn search_visible(
     room: Option<&Room>,
 ) -> ApiResult<Observed<Matches>> {
     let read = |mut listing: Listing| {
-        look(shards, reading, selected.to_vec(), move |rows: Rows<'_>, time: &Time| {
+        look(shards, reading, selected.to_vec(), move |rows: Rows<'_>, time: &TimeLimit| {
             let reached = listing.read(rows, &|| time.is_left())?;
             if reached == Reached::OutOfTime && !time.is_last() {
                 return Ok(None);
@@ -97,7 +97,7 @@ pub(crate) async fn scan<T: Send + 'static>(
     shards: &Shards,
     reading: &Reading<'_>,
     filter: &Filter,
-    read: impl FnMut(Rows<'_>, &Time) -> Result<Option<T>, Unlisted<StorageError>> + Send + 'static,
+    read: impl FnMut(Rows<'_>, &TimeLimit) -> Result<Option<T>, Unlisted<StorageError>> + Send + 'static,
 ) -> ApiResult<Observed<T>> {
     look(shards, reading, make_visible(shards, reading, filter).await?, read).await
 }
@@ -106,9 +106,9 @@ async fn look<T: Send + 'static>(
     shards: &Shards,
     reading: &Reading<'_>,
     selected: Vec<ShardId>,
-    mut read: impl FnMut(Rows<'_>, &Time) -> Result<Option<T>, Unlisted<StorageError>> + Send + 'static,
+    mut read: impl FnMut(Rows<'_>, &TimeLimit) -> Result<Option<T>, Unlisted<StorageError>> + Send + 'static,
 ) -> ApiResult<Observed<T>> {
-    let look = move |readers: &mut Readers, time: &Time| {
+    let look = move |readers: &mut Readers, time: &TimeLimit| {
         let (mut positions, mut rows) = (Vec::new(), Rows::new());
         for (shard, reader) in readers.iter_mut().filter(|(shard, _)| selected.contains(shard)) {
             positions.push(reader.position);
