@@ -12,8 +12,8 @@ use crate::headings::{Headings, with_headings};
 use crate::local::flags::SettingFlags;
 use crate::local::{certificates, config, credentials, dev, recover, serve, shell, test_server};
 use crate::tasks::{
-    batch, call, dlq, events, moving, operation, policy, queue, relay, schedule, task, tenant, top, usage, value,
-    webhook, worker,
+    batch, call, dlq, events, moving, operation, queue, relay, schedule, task, tenant, top, usage, value, webhook,
+    worker,
 };
 use crate::{bench, exit, output};
 
@@ -92,9 +92,6 @@ pub(crate) enum Command {
         after_help = "Examples:\n  codeq queue get greet\n  codeq queue policy set greet --max-in-flight 10"
     )]
     Queue(queue::QueueCommand),
-    /// The former name of `codeq queue policy`.
-    #[command(subcommand, hide = true)]
-    Topic(policy::PolicyCommand),
     /// List tenants, and set their limits and quotas.
     #[command(subcommand, after_help = "Example:\n  codeq tenant set acme --max-in-flight 100")]
     Tenant(tenant::TenantCommand),
@@ -157,7 +154,7 @@ pub(crate) enum Command {
         2  invalid command line or URL\n  \
         6  with --max-lag: a row has waited longer, or is refused")]
     Relay(Box<relay::RelayArgs>),
-    /// The former name of `codeq member list`.
+    /// Consul's name for `codeq member list`.
     #[command(hide = true)]
     Members(members::MembersArgs),
     /// Connect a node that has no cluster to other nodes.
@@ -257,7 +254,6 @@ pub(crate) fn run(command: Command) -> ExitCode {
         Command::TestServer(flags) => test_server::run(flags),
         Command::Task(command) => task::run(command),
         Command::Queue(command) => queue::run(&command),
-        Command::Topic(command) => policy::run(&command),
         Command::Usage(args) => usage::run(&args),
         Command::Value(command) => value::run(&command),
         Command::Tenant(command) => tenant::run(&command),

@@ -11,7 +11,7 @@ use crate::remote::endpoint::{SERVER_VARIABLES, TOKEN_VARIABLES};
 use crate::remote::tokens::variable;
 
 /// The beginning of a command line, its error, and what the user should know.
-const TIPS: [(&[&str], ErrorKind, &str); 3] = [
+const TIPS: [(&[&str], ErrorKind, &str); 5] = [
     (
         &["start"],
         ErrorKind::InvalidSubcommand,
@@ -22,8 +22,13 @@ const TIPS: [(&[&str], ErrorKind, &str); 3] = [
         ErrorKind::InvalidSubcommand,
         "the first task creates its queue: codeq task create QUEUE '{}'",
     ),
+    (&["topic"], ErrorKind::InvalidSubcommand, "codeq queue policy manages the policies of queues"),
+    (&["queue", "stats"], ErrorKind::InvalidSubcommand, "codeq queue get shows the counts of a queue"),
     (&["worker", "run"], ErrorKind::UnknownArgument, "a program follows after --: codeq worker run QUEUE -- PROGRAM"),
 ];
+
+/// Flags that users guess from the fields of the API, which call a label of dead letters a topic.
+const LABEL_FLAGS: [&str; 2] = ["--topic", "--dead-letter-topic"];
 
 /// Parses a command line, whose first word is the program.
 pub(crate) fn parse(mut definition: Command, args: &[OsString]) -> Result<ArgMatches, Error> {
@@ -39,6 +44,10 @@ pub(crate) fn parse(mut definition: Command, args: &[OsString]) -> Result<ArgMat
 }
 
 fn with_tip(mut error: Error, args: &[OsString]) -> Error {
+    if error.get(ContextKind::InvalidArg).is_some_and(|flag| LABEL_FLAGS.contains(&flag.to_string().as_str())) {
+        error.remove(ContextKind::Suggested);
+        error.insert(ContextKind::SuggestedArg, ContextValue::String("--dead-letter-label".into()));
+    }
     let tip =
         TIPS.iter().find(|(words, kind, _)| *kind == error.kind() && args.iter().skip(1).take(words.len()).eq(*words));
     if let Some((.., tip)) = tip.filter(|_| error.get(ContextKind::SuggestedArg).is_none()) {

@@ -187,7 +187,7 @@ mod tests {
         }
         for command in [
             "codeq worker run --queue start -- ./x",
-            "codeq queue stats inspect",
+            "codeq queue get inspect",
             "codeq task create a {}",
             "codeq task list",
             "codeq --endpoints a status",

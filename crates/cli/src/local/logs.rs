@@ -89,33 +89,22 @@ impl Log {
     }
 }
 
-/// The crates of the server, besides `server`. Their names are the first part of their log targets.
-const SERVER_CRATES: [&str; 8] =
-    ["auth", "config", "observe", "transport", "service", "background", "http_api", "grpc_api"];
-
-/// The other log targets of this program.
-const OWN_TARGETS: [&str; 6] = ["raft", "codeq", "server", "cluster", "codeq_cluster", "storage"];
-
-/// Parses a checked filter. It can use the targets of earlier versions.
-fn targets(filter: &str) -> Targets {
-    let given: Targets = filter.parse().expect("the settings have checked it");
-    let renamed = given.iter().flat_map(|(target, level)| successors(target).into_iter().map(move |new| (new, level)));
-    // A later level replaces an earlier one, so a target that the filter names keeps its own.
-    given.clone().with_targets(renamed).with_targets(given.iter())
-}
-
-/// The targets that have the log lines of a target of an earlier version.
-fn successors(target: &str) -> Vec<String> {
-    let path: Vec<&str> = target.split("::").collect();
-    match path[..] {
-        ["client" | "cluster", ..] => vec![format!("codeq_{target}")],
-        ["server", module, ..] if SERVER_CRATES.contains(&module) => vec![path[1..].join("::")],
-        ["server", "http", ..] => vec![target.replacen("server::http", "http_api", 1)],
-        ["server", "grpc", ..] => vec![target.replacen("server::grpc", "grpc_api", 1)],
-        ["server", ..] => SERVER_CRATES.map(|name| target.replacen("server", name, 1)).to_vec(),
-        _ => Vec::new(),
-    }
-}
+/// The first parts of the log targets of this program.
+const OWN_TARGETS: &[&str] = &[
+    "auth",
+    "background",
+    "codeq",
+    "codeq_cluster",
+    "config",
+    "grpc_api",
+    "http_api",
+    "observe",
+    "raft",
+    "server",
+    "service",
+    "storage",
+    "transport",
+];
 
 /// Whether the log shows only warnings and errors: on a terminal, unless the user has set up the log.
 fn is_brief(settings: &LogSettings, is_terminal: bool) -> bool {
@@ -126,7 +115,7 @@ fn filter(settings: &LogSettings, is_terminal: bool) -> Targets {
     if is_brief(settings, is_terminal) {
         return Targets::new().with_default(LevelFilter::WARN);
     }
-    targets(&settings.filter)
+    settings.filter.parse().expect("the settings have checked it")
 }
 
 /// Whether this value of `NO_COLOR` permits colours; see no-color.org.
@@ -189,7 +178,7 @@ struct MonitorFilter;
 impl MonitorFilter {
     fn allows(metadata: &Metadata<'_>) -> bool {
         let from = metadata.target().split("::").next().unwrap_or_default();
-        (OWN_TARGETS.contains(&from) || SERVER_CRATES.contains(&from)) && *metadata.level() <= log_lines().level()
+        OWN_TARGETS.contains(&from) && *metadata.level() <= log_lines().level()
     }
 }
 
@@ -259,32 +248,6 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
-
-    #[test]
-    fn a_filter_may_name_the_former_targets() {
-        let filter = targets("warn,cluster::peer=debug");
-        for target in ["cluster::peer", "codeq_cluster::peer::links"] {
-            assert!(filter.would_enable(target, &tracing::Level::DEBUG), "{target}");
-        }
-        assert!(!filter.would_enable("codeq_cluster::driver", &tracing::Level::INFO));
-    }
-
-    /// Goal: `server` and its modules select the crates that have their code now, unless the filter names those.
-    #[test]
-    fn a_filter_for_the_server_applies_to_its_crates() {
-        let check = |filter: &str, target: &str, expected: bool| {
-            assert_eq!(targets(filter).would_enable(target, &tracing::Level::DEBUG), expected, "{filter}: {target}");
-        };
-        for target in ["server::serve", "auth::keeper", "http_api"] {
-            check("warn,server=debug", target, true);
-        }
-        check("warn,server=debug", "storage", false);
-        check("warn,auth=warn,server=debug", "auth::keeper", false);
-        check("warn,server::auth=debug", "auth::keeper", true);
-        check("warn,server::http=debug", "http_api::tasks", true);
-        check("warn,server::webhooks=debug", "background::webhooks::sender", true);
-        check("warn,server::webhooks=debug", "background::bulk", false);
-    }
 
     /// Goal: control characters are escaped, and `NO_COLOR` disables colours.
     #[test]

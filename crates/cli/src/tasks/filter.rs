@@ -89,7 +89,7 @@ pub(crate) struct FilterArgs {
     #[arg(help_heading = HEADING, long, value_name = "HEX")]
     fingerprint: Option<String>,
     /// Label of dead letters, from the policy of their queue.
-    #[arg(help_heading = HEADING, long, alias = "topic", value_name = "NAME")]
+    #[arg(help_heading = HEADING, long, value_name = "NAME")]
     dead_letter_label: Option<String>,
     /// Label, for example region:eu. If repeated, a task must have all labels.
     #[arg(help_heading = HEADING, long = "label", value_name = "NAME:VALUE")]

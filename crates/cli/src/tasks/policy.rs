@@ -133,7 +133,7 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration)]
     max_run: Option<Duration>,
     /// Label of the queue's dead letters.
-    #[arg(long, alias = "dead-letter-topic", value_name = "NAME")]
+    #[arg(long, value_name = "NAME")]
     dead_letter_label: Option<String>,
     /// Time that ended tasks are kept, in whole seconds.
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration)]

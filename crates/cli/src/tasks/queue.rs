@@ -27,7 +27,7 @@ pub(crate) enum QueueCommand {
     #[command(after_help = "Example:\n  codeq queue list --non-empty")]
     List(ListArgs),
     /// Show the task counts of a queue.
-    #[command(aliases = ["stats", "show"], after_help = "Example:\n  codeq queue get mail --field ready")]
+    #[command(alias = "show", after_help = "Example:\n  codeq queue get mail --field ready")]
     Get(QueueArgs),
     /// Set the policies of queues: limits, retries, leases and retention.
     #[command(subcommand, after_help = "Example:\n  codeq queue policy set mail --max-in-flight 10")]

@@ -37,7 +37,7 @@ fn a_script_needs_no_parser() {
     let task = run(&format!("batch tasks {batch} --field id"));
     assert_eq!(run(&format!("task get {task} --field id,batchId")), format!("{task}\t{batch}"));
     assert_eq!(run("schedule set report nightly --every 24h --field command,name"), "report\tnightly");
-    assert_eq!(run("topic set mail --max-in-flight 3 --field policy.limits.maxInFlight"), "3");
+    assert_eq!(run("queue policy set mail --max-in-flight 3 --field policy.limits.maxInFlight"), "3");
     assert_eq!(run("leader --field name"), run("members --field name"));
     assert_eq!(run("task list --queue mail --priority-is 8 --field id"), "");
     server.stop();

@@ -1,48 +1,52 @@
-//! The words of the command line: former names, help, text output, and warnings about mistyped queues.
+//! The words of the command line: synonyms, help, text output, and warnings about mistyped queues.
 
 use serde_json::json;
 
 use crate::process::run;
 use crate::task::MemoryServer;
 
-/// Goal: each former name of a command or option has the effect and the output of today's, and no help shows it.
+/// Goal: each synonym of a command or option has the output of the documented name, and no help shows it.
 #[test]
-fn former_names_still_work() {
+fn synonyms_work() {
     let server = MemoryServer::start(&[]);
-    let policy = server.line("topic set mail --max-attempts 1 --dead-letter-topic lost --field policy");
-    assert_eq!(policy.trim(), r#"{"maxAttempts":1,"deadLetterTopicRef":"lost"}"#);
+    server.line("queue policy set mail --max-attempts 1");
     let task = server.create("mail", "1", &[]);
     server.line("task claim mail");
     server.line(&format!("task nack {task}"));
     server.line("schedule set mail nightly --cron @yearly");
     let batch = server.line(r#"batch create {"tasks":[{"command":"sms","payload":1}]} --field id"#);
     let operation = server.line("dlq redrive --dry-run --field id");
-    for (former, current, arguments) in [
-        ("topic get", "queue policy get", "mail"),
-        ("topic list", "queue policy list", ""),
-        ("queue stats", "queue get", "mail --field command,dlq,enqueuedTotal"),
+    for (synonym, name, arguments) in [
         ("batch show", "batch get", &batch),
         ("schedule show", "schedule get", "mail nightly"),
         ("operation show", "operation get", &operation),
         ("members", "member list", "--field id,name"),
-        ("dlq list --topic", "dlq list --dead-letter-label", "lost --field id"),
         ("dlq list --queue", "dlq list", "mail --field id"),
         ("task list --queue", "task list", "mail --field id"),
         ("schedule list --queue", "schedule list", "mail --field name"),
     ] {
-        let [old, new] = [former, current].map(|command| server.line(&format!("{command} {arguments}")));
-        assert!(old == new && !new.is_empty(), "{former}: {old}\n{current}: {new}");
+        let [found, expected] = [synonym, name].map(|command| server.line(&format!("{command} {arguments}")));
+        assert!(found == expected && !found.is_empty(), "{synonym}: {found}\n{name}: {expected}");
     }
-    server.line("topic delete mail");
-    assert_eq!(server.run(&["queue", "policy", "get", "mail"]).status, Some(10));
-    for (command, former) in
-        [("", "topic"), ("", "members"), ("queue", "stats"), ("batch", "show"), ("dlq list", "--topic")]
-    {
-        let words: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
-        let help = run(&words, &[]).output;
-        assert!(!help.lines().any(|line| line.trim_start().starts_with(former)), "{help}");
+    for (command, synonym) in [("--help", "members"), ("batch --help", "show")] {
+        let help = run(&words(command), &[]).output;
+        assert!(!help.lines().any(|line| line.trim_start().starts_with(synonym)), "{help}");
     }
     server.stop();
+}
+
+#[test]
+fn a_word_of_the_api_is_refused_with_the_name_to_use() {
+    for (command, name) in [
+        ("topic list", "codeq queue policy"),
+        ("queue stats mail", "codeq queue get"),
+        ("dlq list --topic=lost", "--dead-letter-label"),
+        ("queue policy set mail --dead-letter-topic lost", "--dead-letter-label"),
+    ] {
+        let refused = run(&words(&format!("{command} --endpoints unix:absent.sock")), &[]);
+        let has_tip = refused.output.lines().any(|line| line.contains("tip:") && line.contains(name));
+        assert!(refused.status == Some(2) && has_tip, "{command}: {refused:?}");
+    }
 }
 
 #[test]
