@@ -258,11 +258,9 @@ impl Gathered {
         if self.given.contains_key("http.dialect") {
             return None;
         }
-        let mut public_url = self.given.get("publicUrl").into_iter().flatten();
-        let has_public_url = public_url.any(|given| matches!(given.origin, Origin::Environment(_)));
-        let inferred = dialect::infer(&self.codeq, has_public_url)?;
+        let inferred = dialect::infer(&self.codeq)?;
         let setting = setting("http.dialect").expect("the table has it");
-        self.offer(setting, inferred.dialect, inferred.origin.clone(), true);
+        self.offer(setting, "codeq", inferred.origin.clone(), true);
         Some(inferred)
     }
 
@@ -273,7 +271,7 @@ impl Gathered {
         let setting = setting("auth.producer.jwks.audience").expect("the table has it");
         let key_set = self.given.get("auth.producer.jwks.url").and_then(|given| given.iter().find(|one| one.as_codeq));
         let Some(origin) = key_set.map(|given| given.origin.clone()) else { return };
-        if !self.given.contains_key(setting.name) && dialect::infer(&self.codeq, false).is_some() {
+        if !self.given.contains_key(setting.name) && dialect::infer(&self.codeq).is_some() {
             self.offer(setting, AUDIENCE, origin, true);
             let text = format!("IDENTITY_AUDIENCE is not set, so producer tokens must have the audience {AUDIENCE}");
             self.notices.push(Notice::warning(text));
