@@ -33,7 +33,7 @@ impl Secret {
     }
 
     /// Returns the keys that a receiver may take from the text. The libraries of the specification decode Base64 with
-    /// or without prefix and padding. Receivers for version 0.3 decode it only with both, and otherwise use the text.
+    /// or without prefix and padding. Our SDKs decode it only with both, and otherwise use the text.
     fn keys(&self) -> Vec<Vec<u8>> {
         let encoded = self.0.strip_prefix(PREFIX);
         if let Some(key) = encoded.and_then(|encoded| BASE64.decode(encoded.as_bytes()).ok()) {
@@ -94,7 +94,7 @@ mod tests {
         assert_eq!(headers(&[], "id", 1, b"{}"), [("webhook-id", "id".into()), ("webhook-timestamp", "1".into())]);
     }
 
-    /// Goal: the key of version 0.3 comes first, and that of the libraries follows if it differs.
+    /// Goal: the key of our SDKs comes first, and that of the libraries follows if it differs.
     #[test]
     fn every_reading_of_a_secret_is_a_key() {
         let (key, keys) = (vec![7; 32], |text: &str| Secret::new(text).keys());

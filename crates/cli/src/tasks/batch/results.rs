@@ -48,7 +48,7 @@ pub(super) async fn list_results(client: Client, args: &ResultsArgs) -> Result<(
             (Format::Table, _) => missing.set(missing.get() + u32::from(task.result_omitted)),
             (Format::Json, why) => missing.set(missing.get() + u32::from(why.is_some())),
             (Format::Fields(_), Some(why)) => bail!("the result of task {} is missing ({why}); {ADVICE}", task.number),
-            // Scripts of version 0.4 expect an empty line for a failed task and for a child batch.
+            // A failed task and a child batch have an empty field, so that each task keeps its line.
             (Format::Fields(_), None) => empty.set(empty.get() + u32::from(find(item, "result").is_none())),
         }
         Ok(())
