@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
 use crate::accepted::{Accepted, Rules};
@@ -19,9 +18,6 @@ use crate::standard_claims::Claims;
 /// Maximum number of rules of an issuer.
 const RULES_MAX: usize = 1_000;
 
-/// Maximum number of subjects of an issuer that the log names as administrators by a list of roles.
-const NAMED_ADMINS_MAX: usize = 1_000;
-
 /// How the claims of an issuer become rights.
 #[derive(Debug)]
 pub(crate) struct Mapping {
@@ -29,8 +25,6 @@ pub(crate) struct Mapping {
     subject: Option<ClaimName>,
     /// Empty: the standard claims apply.
     rules: Vec<ClaimRule>,
-    /// The subjects whose [`Claims::admin_warning`] is logged.
-    named_admins: Mutex<BTreeSet<String>>,
 }
 
 impl Mapping {
@@ -41,7 +35,7 @@ impl Mapping {
     pub(crate) fn read(subject: Option<String>, rules: Option<Vec<RuleConfig>>) -> Result<Mapping, String> {
         let subject = subject.map(ClaimName);
         let Some(rules) = rules else {
-            return Ok(Mapping { subject, rules: Vec::new(), named_admins: Mutex::default() });
+            return Ok(Mapping { subject, rules: Vec::new() });
         };
         if !(1..=RULES_MAX).contains(&rules.len()) {
             return Err(format!("{} rules; expected 1 to {RULES_MAX}", rules.len()));
@@ -57,7 +51,7 @@ impl Mapping {
         if has_queues && !has_workers && !captures(Placeholder::Role) {
             return Err("queues apply only to the role worker, which no rule gives".into());
         }
-        Ok(Mapping { subject, rules, named_admins: Mutex::default() })
+        Ok(Mapping { subject, rules })
     }
 
     /// Whether rules decide on the rights, instead of the standard claims.
@@ -78,22 +72,10 @@ impl Mapping {
             standard.identity.subject = subject;
         }
         if self.rules.is_empty() {
-            if let Some(text) = self.first_warning(&standard) {
-                tracing::warn!(event = "auth.admin_by_list", "{text}");
-            }
             return standard.accept(rules);
         }
         let roles = self.roles(claims, rules);
         Accepted::of(&standard.identity, roles.clone(), roles, rules)
-    }
-
-    /// Returns the warning about a token, unless its subject has had one.
-    fn first_warning(&self, claims: &Claims) -> Option<String> {
-        let text = claims.admin_warning()?;
-        let mut named = self.named_admins.lock();
-        let is_new = named.len() < NAMED_ADMINS_MAX && named.insert(claims.identity.subject.clone());
-        let rest = if named.len() == NAMED_ADMINS_MAX { "; the log names no more such tokens" } else { "" };
-        is_new.then(|| text + rest)
     }
 
     fn roles(&self, claims: &Map<String, Value>, rules: &Rules) -> Result<Roles, Refusal> {
@@ -148,20 +130,6 @@ mod tests {
 
     fn mapping(rules: &Value) -> Result<Mapping, String> {
         Mapping::read(None, Some(Vec::deserialize(rules).map_err(|error| error.to_string())?))
-    }
-
-    /// Goal: each subject is named once, and the last warning says that it is the last.
-    #[test]
-    fn administrators_by_a_list_are_named_up_to_a_limit() {
-        let mapping = Mapping::read(None, None).unwrap();
-        let warning = |number: usize| {
-            let claims = json!({"sub": format!("user-{number}"), "role": ["user", "admin"]});
-            mapping.first_warning(&Claims::read(claims.as_object().unwrap()))
-        };
-        assert!(warning(0).unwrap().contains("user-0") && warning(0).is_none());
-        let others: Vec<String> = (1..=NAMED_ADMINS_MAX).filter_map(warning).collect();
-        assert_eq!(others.len(), NAMED_ADMINS_MAX - 1);
-        assert!(others.last().unwrap().ends_with("no more such tokens"));
     }
 
     /// Checks the tenants, the roles, the queues and the cluster roles that `rules` give, or the refusal.

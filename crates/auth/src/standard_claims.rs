@@ -21,8 +21,6 @@ pub(crate) struct Claims {
     pub(crate) event_types: Vec<String>,
     /// The known roles in the claim `role`. Unknown ones add nothing.
     pub(crate) roles: BTreeSet<Role>,
-    /// The claim `role` is a list.
-    pub(crate) has_role_list: bool,
     pub(crate) cluster_role: Option<ClusterRole>,
     /// The values of all tenant claims that are present.
     pub(crate) tenants: Vec<String>,
@@ -50,23 +48,9 @@ impl Claims {
             scopes: [list("scope"), list("scp")].concat(),
             event_types: list("eventTypes"),
             roles: roles.iter().filter_map(|name| Role::named(name.trim())).collect(),
-            has_role_list: claims.get("role").is_some_and(Value::is_array),
             cluster_role: text("clusterRole").and_then(ClusterRole::named),
             tenants: tenants.map(|name| text(name).unwrap_or_default().to_owned()).collect(),
         }
-    }
-
-    /// Returns a warning if only a list of roles makes the token an administrator. Version 0.4 has ignored such lists.
-    pub(crate) fn admin_warning(&self) -> Option<String> {
-        let has_scope = self.scopes.iter().any(|name| name == scope::ADMIN || name == scope::OPERATOR);
-        let is_anyway = has_scope || self.cluster_role.is_some_and(ClusterRole::operates);
-        (self.has_role_list && self.roles.contains(&Role::Admin) && !is_anyway).then(|| {
-            format!(
-                "the token of {:?} is an administrator only because its list of roles contains admin, which \
-                 had no effect before version 0.5; check that it should be one",
-                self.identity.subject
-            )
-        })
     }
 
     /// The rights of the token on both sides.
@@ -176,14 +160,6 @@ mod tests {
         assert_eq!(rights(Some("admin"), Some("codeq:operator"), None, false), (true, Some(ClusterRole::Admin)));
         assert_eq!(rights(Some("viewer"), None, None, false), (false, Some(ClusterRole::Viewer)));
         assert_eq!(rights(Some("king"), Some("codeq:administrator"), None, false), (false, None));
-    }
-
-    #[test]
-    fn only_an_administrator_by_a_list_causes_a_warning() {
-        let warns = |role: Value, scope: &str| read(&json!({"role": role, "scope": scope})).admin_warning().is_some();
-        assert!(warns(json!(["user", "admin"]), "openid"));
-        assert!(!warns(json!(["user", "admin"]), "codeq:admin"));
-        assert!(!warns(json!(["user", "viewer"]), "") && !warns(json!("admin"), ""));
     }
 
     /// Goal: the queues of a token narrow its lists, unless it names a role that reads all queues.

@@ -24,8 +24,6 @@ pub(crate) struct StaticToken {
     digest: [u8; 32],
     accepted: Accepted,
     weakness: Option<&'static str>,
-    /// See [`Claims::admin_warning`].
-    warning: Option<String>,
 }
 
 impl std::fmt::Debug for StaticToken {
@@ -155,11 +153,6 @@ impl StaticTokens {
         self.tokens.iter().filter_map(|token| token.weakness)
     }
 
-    /// The warnings about the rights of the tokens, each once.
-    pub fn warnings(&self) -> BTreeSet<&str> {
-        self.tokens.iter().filter_map(|token| token.warning.as_deref()).collect()
-    }
-
     /// The rights of a token. Compares all tokens, each in constant time, so that the response time does not reveal
     /// whether a token is known.
     pub(crate) fn find(&self, token: &str) -> Option<&Accepted> {
@@ -206,7 +199,7 @@ impl StaticToken {
         };
         let mut claims = Claims { scopes, event_types, ..Claims::read(&raw) };
         claims.identity.subject = if subject.trim().is_empty() { "static".into() } else { subject };
-        Ok(StaticToken { digest, accepted: claims.accept(rules), weakness, warning: claims.admin_warning() })
+        Ok(StaticToken { digest, accepted: claims.accept(rules), weakness })
     }
 }
 

@@ -296,8 +296,6 @@ fn tell_of_tokens(
         if !ignored.is_empty() {
             notices.push(Notice::warning(format!("members of auth.{side}.config without effect: {ignored}")));
         }
-        let warnings = provider.tokens().warnings().into_iter();
-        notices.extend(warnings.map(|text| Notice::warning(format!("auth.{side}.config: {text}"))));
         let mut weaknesses: Vec<&str> = provider.tokens().weaknesses().collect();
         weaknesses.sort_unstable();
         weaknesses.dedup();
