@@ -96,10 +96,11 @@ fn generate(args: &CreateArgs) -> Result<Vec<Generated>> {
     if let Some(previous) = &args.previous {
         for role in Role::ALL {
             let path = previous.join(token_file_name(role));
-            // Version 0.5 has not created this one.
-            if role == Role::Application && !path.exists() {
-                continue;
-            }
+            ensure!(
+                role != Role::Application || path.exists() || !previous.is_dir(),
+                "{} is missing; if the servers have no application token, fill the file with: openssl rand -hex 32",
+                path.display()
+            );
             let token = read_token(&path)?;
             ensure!(!token.is_empty(), "{} is empty", path.display());
             tokens.push((role, token));

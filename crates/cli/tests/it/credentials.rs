@@ -123,9 +123,10 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
 fn tokens_are_replaced_without_a_new_cluster_secret() {
     let folder = Folder::new();
     folder.succeed("credentials create --tenant acme --format env --out old", &[]);
-    // Version 0.5 has not created this one.
-    std::fs::remove_file(folder.path("old/application.token")).unwrap();
     folder.succeed("credentials create --tenant acme --format env --only tokens --previous old --out new", &[]);
+    std::fs::remove_file(folder.path("old/application.token")).unwrap();
+    let refused = folder.run("credentials create --tenant acme --only tokens --previous old --out other", &[]);
+    assert!(refused.status == Some(1) && refused.output.contains("application.token is missing"), "{refused:?}");
     assert!(!Path::new(&folder.path("new/cluster-secret")).exists());
     for (settings, expected) in [("new/transition-codeq.env", [0, 0]), ("new/codeq.env", [5, 0])] {
         assert!(!folder.read(settings).contains("SECRET"));
@@ -149,7 +150,7 @@ fn nothing_is_overwritten() {
         ("--tenant Acme", "invalid --tenant"),
         ("--only tokens", "--tenant"),
         ("--previous c", "requires --only tokens"),
-        ("--only tokens --tenant acme --previous none", "cannot read none/producer.token"),
+        ("--only tokens --tenant acme --previous none", "cannot read none/application.token"),
     ] {
         let end = folder.run(format!("credentials create --out c {options}").trim(), &[]);
         assert!(end.status != Some(0) && end.output.contains(expected), "{options}: {end:?}");
