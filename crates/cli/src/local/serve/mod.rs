@@ -69,8 +69,9 @@ fn run_logged(
     ready: impl FnOnce(&Server),
 ) -> ExitCode {
     let data = &configuration.settings.node.data;
-    if let Some(text) = owner::warning(data) {
-        tracing::warn!(target: LOG_TARGET, event = "config.notice", "{text}");
+    if let Some(why) = owner::refusal(data) {
+        log.fatal(&why);
+        return ExitCode::from(FAILED);
     }
     // Huge pages would increase the memory for an idle stream from 30 to 45 KiB.
     system::disable_huge_pages();

@@ -7,15 +7,15 @@ use std::path::Path;
 use rustix::process::geteuid;
 use server::{Data, Exit, NodeError, StartError, StorageError};
 
-/// Warns if this process would create files that the owner of its data directory cannot open.
-pub(super) fn warning(data: &Data) -> Option<String> {
+/// Returns an error message if this process would create files that the owner of its data directory cannot open.
+pub(super) fn refusal(data: &Data) -> Option<String> {
     let Data::Directory(directory) = data else { return None };
     let owners: Vec<u32> = owners(directory).chain(owners(&directory.join("wal"))).collect();
     let owner = locked_out(geteuid().as_raw(), &owners)?;
     let directory = directory.display();
     Some(format!(
-        "the data in {directory} belongs to user id {owner}, who cannot open the files that root now creates; before \
-         that user runs the server again, run: chown -R {owner} {directory}"
+        "the data in {directory} belongs to user id {owner}, who could not open the files that root creates; run the \
+         server as that user, or give the data to root with: chown -R 0 {directory}"
     ))
 }
 
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn root_is_warned_only_among_the_files_of_another_user() {
+    fn root_is_refused_only_among_the_files_of_another_user() {
         assert_eq!(locked_out(0, &[65532, 65532]), Some(65532));
         assert_eq!([locked_out(0, &[]), locked_out(0, &[65532, 0]), locked_out(1000, &[65532])], [None; 3]);
     }
