@@ -1,10 +1,6 @@
 {{- $secrets := include "codeq.mountedSecrets" . | fromYaml -}}
 apiVersion: apps/v1
 kind: StatefulSet
-{{- /* `helm template` prints no notes. */}}
-{{- with include "codeq.unknownValues" . }}
-# WARNING: the chart ignores these unknown values: {{ . | replace "\n" " " }}
-{{- end }}
 metadata:
   name: {{ include "codeq.name" . }}
   labels: {{- include "codeq.labels" . | nindent 4 }}
