@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Code;
-use hyper::header::{HeaderName, HeaderValue, USER_AGENT};
+use hyper::header::{HeaderValue, USER_AGENT};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -40,9 +40,6 @@ pub struct Claim {
     /// The slots of the worker that claims.
     #[serde(skip)]
     slots: Option<u32>,
-    /// The number of tasks for the header `Prefer`, if it exceeds `count`.
-    #[serde(skip)]
-    preferred: usize,
 }
 
 impl Claim {
@@ -52,7 +49,7 @@ impl Claim {
         Claim { commands: commands.into_iter().map(Into::into).collect(), count: 1, ..Claim::default() }
     }
 
-    /// Sets the maximum number of tasks, 1 to 10. Default: 1.
+    /// Sets the maximum number of tasks, 1 to 100. Default: 1.
     #[must_use]
     pub fn count(mut self, count: usize) -> Claim {
         self.count = count;
@@ -93,11 +90,6 @@ impl Claim {
     pub(crate) fn slots(self, slots: u32) -> Claim {
         Claim { slots: Some(slots), ..self }
     }
-
-    /// Asks for `preferred` tasks instead of the count. Older servers ignore that.
-    pub(crate) fn preferring(self, preferred: usize) -> Claim {
-        Claim { preferred, ..self }
-    }
 }
 
 #[derive(Deserialize)]
@@ -122,10 +114,6 @@ impl Client {
             let agent = HeaderValue::try_from(format!("{USER_AGENT_NAME} ({slots} slots)"));
             call.header(USER_AGENT, agent.expect("the name and the version of this crate are ASCII"));
             describe_worker(slots, call.request.headers_mut());
-        }
-        if claim.preferred > claim.count {
-            let preference = HeaderValue::try_from(format!("count={}", claim.preferred));
-            call.header(HeaderName::from_static("prefer"), preference.expect("digits are ASCII"));
         }
         let answer = self.call(&call).await.outcome?;
         if answer.status == 204 {

@@ -24,10 +24,10 @@ use crate::worker::attempt;
 use crate::worker::lease::is_lost;
 use crate::worker::state::{Phase, WorkerState};
 
-/// Default limit of tasks in a claim on the server, over HTTP.
-const HTTP_CLAIM_MAX: usize = 10;
-/// The same limit for the header `Prefer: count`.
-const HTTP_LARGE_CLAIM_MAX: usize = 100;
+/// Number of tasks in a claim over HTTP, until claims return full.
+const HTTP_CLAIM_MIN: usize = 10;
+/// Limit of tasks in a claim over HTTP.
+const HTTP_CLAIM_MAX: usize = 100;
 /// The same limit over a stream.
 const STREAM_CLAIM_MAX: usize = 256;
 
@@ -49,7 +49,7 @@ const CLAIMERS_MAX: usize = 4;
 
 /// The number of concurrent claims for `slots` slots.
 pub(super) fn claimers(slots: usize) -> usize {
-    slots.div_ceil(HTTP_CLAIM_MAX).min(CLAIMERS_MAX)
+    slots.div_ceil(HTTP_CLAIM_MIN).min(CLAIMERS_MAX)
 }
 
 /// Returns the claims that a claimer sends in turn: one for each group of as many queues as a claim may name.
@@ -77,7 +77,7 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
     let groups = commands.len().div_ceil(COMMANDS_MAX);
     let mut failures = 0;
     let mut empty_in_a_row = groups;
-    let mut http_size = HTTP_CLAIM_MAX;
+    let mut http_size = HTTP_CLAIM_MIN;
     loop {
         // After a failure, only an HTTP call shows at once whether the outage is over.
         let open_stream = state.stream.get().filter(|_| failures == 0 && commands.len() <= COMMANDS_MAX);
@@ -89,8 +89,7 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
             slots = free_slots(&state, most) => slots,
         };
         let count = slots.num_permits();
-        let mut request =
-            claims.next().expect("a worker has a queue").count(count.min(HTTP_CLAIM_MAX)).preferring(count);
+        let mut request = claims.next().expect("a worker has a queue").count(count.min(HTTP_CLAIM_MAX));
         let has_backlog = groups > 1 && empty_in_a_row < groups;
         if failures > 0 || has_backlog {
             // Without a wait, the server answers immediately. That shows that an outage is over, and keeps an empty
@@ -126,7 +125,7 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
                 failures = 0;
                 // Claims grow while they return full.
                 let size = if tasks.len() == count { 2 * count } else { tasks.len() };
-                http_size = size.clamp(HTTP_CLAIM_MAX, HTTP_LARGE_CLAIM_MAX);
+                http_size = size.clamp(HTTP_CLAIM_MIN, HTTP_CLAIM_MAX);
                 empty_in_a_row = if tasks.is_empty() { groups.min(empty_in_a_row + 1) } else { 0 };
                 state.was_accepted.store(true, Ordering::Relaxed);
                 state.note_claim_result(None);

@@ -27,7 +27,7 @@ pub(crate) struct ClaimArgs {
     #[arg(required = true, value_name = "QUEUE")]
     commands: Vec<String>,
     /// Maximum number of tasks to claim.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=10))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=100))]
     count: u8,
     /// Lease duration. Default: the lease duration of the queue.
     #[arg(long, value_parser = crate::duration::duration)]
