@@ -61,7 +61,7 @@ pub struct BatchDetails {
     pub held_by: Vec<BatchHold>,
     /// Why its tasks cannot add children now: `memory`, `disk`, `storageQuota` or `maxLiveTasks`. Absent in lists.
     pub children_refused: Option<String>,
-    /// Its callback tasks. Empty if the batch has not changed since version 0.4.
+    /// Its callback tasks. Empty if the stored batch is too old to record them.
     pub callbacks: Vec<BatchCallback>,
     /// The number of its last task that depends on all, whose result is that of the batch.
     pub final_task: Option<u32>,

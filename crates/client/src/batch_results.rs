@@ -25,7 +25,7 @@ pub struct BatchResult {
     /// The id of the task.
     #[serde(default)]
     pub task_id: String,
-    /// Its queue. A child batch has none, and a server before 0.6 names none.
+    /// Its queue. A child batch has none.
     #[serde(default)]
     pub command: String,
     /// The number of the task that has added it.
@@ -160,7 +160,7 @@ impl Client {
     /// Like [`Client::batch_results`], with further results.
     ///
     /// # Errors
-    /// See [`Error`]. `batch_not_found` if the batch does not exist, `invalid_filter` from a server before 0.5.
+    /// See [`Error`]. `batch_not_found` if the batch does not exist.
     pub async fn batch_results_with(
         &self,
         id: &str,
@@ -174,7 +174,7 @@ impl Client {
     /// Like [`Client::batch_results`], with only the tasks of `queues`.
     ///
     /// # Errors
-    /// See [`Error`]. `batch_not_found` if the batch does not exist, `invalid_filter` from a server before 0.6.
+    /// See [`Error`]. `batch_not_found` if the batch does not exist.
     pub async fn batch_results_of(
         &self,
         id: &str,

@@ -73,7 +73,7 @@ impl BatchTask {
     }
 
     /// Identifies one of the [`Children`](crate::Children) of a task in all attempts, instead of its content. The
-    /// server refuses it in any other task, and before version 0.5.
+    /// server refuses it in any other task.
     #[must_use]
     pub fn key(mut self, key: &str) -> BatchTask {
         self.key = Some(key.into());

@@ -17,7 +17,7 @@ use crate::request::{Call, body, path_segment};
 ///
 /// A later attempt adds only the children that are new. The server recognises each by its content, as the hooks have
 /// left it. Give a task a [key](BatchTask::key) if its content differs between attempts, as a time does, or if it must
-/// not count as the equal task of another call. A server before 0.5 recognises only whole lists.
+/// not count as the equal task of another call.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Children {
@@ -51,7 +51,7 @@ impl Children {
     }
 
     /// Identifies a child batch. A later one with this key adds the tasks that it lacks. The server refuses it for
-    /// [`Children::tasks`], and before version 0.5.
+    /// [`Children::tasks`].
     pub fn batch_key(self, key: &str) -> Children {
         Children { batch_key: Some(key.into()), ..self }
     }
@@ -95,7 +95,7 @@ impl Client {
             let key =
                 children.key.as_ref().map(|key| if number == 0 { key.clone() } else { format!("{key}#{number}") });
             let call = self.children_call(id, &Request { lease_token: token, key, batch_key, content })?;
-            batch_id = self.read_children(&send(call).await?)?;
+            batch_id = self.read::<Batch>(&send(call).await?)?.batch_id;
         }
         Ok(batch_id)
     }
@@ -106,16 +106,9 @@ impl Client {
             self.post(&format!("/v1/codeq/tasks/{}/children", path_segment(id)), body(request), Repeat::Always)?;
         Ok(traced(call, tasks))
     }
-
-    fn read_children(&self, answer: &Answer) -> Result<String, Error> {
-        // Version 0.4 does not know the member, which the program has not set. It still keeps equal requests apart.
-        answer.warnings().iter().filter(|warning| warning.field != "occurrence").for_each(&*self.shared.on_warning.0);
-        Ok(answer.json::<Batch>()?.batch_id)
-    }
 }
 
-/// Numbers the tasks that an earlier part has too, because the server counts only within a request. All others keep the
-/// bytes by which version 0.4 recognises a request.
+/// Numbers the tasks that an earlier part has too, because the server counts only within a request.
 fn number_equals(parts: &mut [Vec<BatchTask>]) {
     // By the digest of a content: its first part, and its number of tasks.
     let mut seen: BTreeMap<Vec<u8>, (usize, u64)> = BTreeMap::new();

@@ -50,7 +50,7 @@ pub struct DeadLetterGroup {
     pub last_at: SystemTime,
     /// The ids of some of them.
     pub sample_ids: Vec<String>,
-    /// The type and the message in one line, with `<*>` where the messages differ. Empty before version 0.5.
+    /// The type and the message in one line, with `<*>` where the messages differ.
     #[serde(default)]
     pub title: String,
     /// The application's innermost frame. Empty if the error has no stack.

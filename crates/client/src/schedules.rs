@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::Client;
 use crate::error::Error;
 use crate::repeat::Repeat;
-use crate::request::{Call, body, path_segment};
+use crate::request::{body, path_segment};
 use crate::routes::optional;
 use crate::task::{NewTask, Task, rfc3339, seconds, time};
 
@@ -247,20 +247,11 @@ impl Client {
     /// declares and repeats a list.
     ///
     /// # Errors
-    /// See [`Error`]. `route_not_found` or `upgrade_in_progress` if a server is older than 0.5.0.
+    /// See [`Error`].
     pub async fn declare_schedules(&self, owner: &str, schedules: &[NewSchedule]) -> Result<Declared, Error> {
-        self.declare_within(owner, schedules, None).await
-    }
-
-    pub(crate) async fn declare_within(
-        &self,
-        owner: &str,
-        schedules: &[NewSchedule],
-        patience: Option<Duration>,
-    ) -> Result<Declared, Error> {
         let path = format!("/v1/codeq/schedule-owners/{}", path_segment(owner));
         let declaration = body(&Declaration { schedules: schedules.iter().map(named).collect() });
-        let call = Call { patience, ..self.prepare(Method::PUT, &path, declaration, Repeat::Always)? };
+        let call = self.prepare(Method::PUT, &path, declaration, Repeat::Always)?;
         let answer: DeclarationAnswer = self.ask(&call).await?;
         let renew_after =
             Duration::try_from_secs_f64(answer.renew_after_seconds).map_err(|why| Error::unexpected(200, why))?;

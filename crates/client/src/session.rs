@@ -1,8 +1,8 @@
 //! The producer session, which makes a repeated creation harmless without a key per task on the server.
 //!
 //! A task without an idempotency key gets the key `codeq-session:SESSION:SEQUENCE:FLOOR`. The floor is the lowest
-//! sequence that the client may still send, so the server forgets all below it. An older server takes the text for an
-//! ordinary key. A debounced task has its own key, and gets the session's in the field `sessionKey`.
+//! sequence that the client may still send, so the server forgets all below it. A debounced task has its own key, and
+//! gets the session's in the field `sessionKey`.
 //!
 //! A copy of the process, such as one from a memory snapshot, has the same session. So a sequence consists of the count
 //! of its task and 32 random bits.

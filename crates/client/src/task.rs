@@ -192,7 +192,7 @@ impl NewTask {
     }
 
     /// Debounces the tasks of the idempotency key, in place of an [`IdempotencyMode`]. Set the key too. The task
-    /// replaces one with the key that waits, and starts after one that runs. Requires a server of version 0.6.
+    /// replaces one with the key that waits, and starts after one that runs.
     #[must_use]
     pub fn debounced(mut self) -> NewTask {
         self.extra.get_or_insert_default().idempotency_mode = Some("debounce".into());

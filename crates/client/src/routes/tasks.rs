@@ -37,7 +37,7 @@ pub struct TaskEdit {
     saved_state: Option<SavedState>,
 }
 
-/// What an edit or a redrive does with the steps and values that a task has saved. Servers before 0.5 refuse it.
+/// What an edit or a redrive does with the steps and values that a task has saved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]

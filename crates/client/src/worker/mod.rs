@@ -232,7 +232,6 @@ impl WorkerBuilder {
 
     /// Adds schedules of `owner`, such as the name of the application. The worker [declares](Client::declare_schedules)
     /// them at its start and while it runs, which deletes the owner's other schedules. It logs failures and retries.
-    /// At a server before 0.5.0, it sets each schedule once and deletes none.
     #[must_use]
     pub fn schedules(mut self, owner: &str, schedules: impl IntoIterator<Item = NewSchedule>) -> WorkerBuilder {
         self.schedules.entry(owner.into()).or_default().extend(schedules);

@@ -9,7 +9,6 @@ use harness::{PATIENCE, until};
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::scripted::Scripted;
 use crate::worker::create;
 
 fn task(command: &str, number: u32) -> BatchTask {
@@ -48,21 +47,6 @@ async fn a_later_attempt_adds_only_new_children() {
     let page = until("the child batch ends", results, |page| !page.items.is_empty()).await;
     assert_eq!(page.items[0].value::<u32>().unwrap(), 7);
     server.stop().await;
-}
-
-/// Version 0.4 warns about `occurrence`. It takes equal requests for one, so the parts of a list must differ.
-#[tokio::test]
-async fn a_long_list_causes_no_warning_of_an_older_server() {
-    let server = Scripted::start(|_, _| {
-        let counts = json!({"waiting": 0, "active": 1, "completed": 0, "failed": 0, "dead": 0, "cancelled": 0});
-        let warnings = json!([{"field": "occurrence", "detail": "unknown"}]);
-        (200, json!({"batchId": "b", "sealed": true, "cancelled": false, "counts": counts, "warnings": warnings}))
-    })
-    .await;
-    let client = Client::builder([server.url.clone()]).on_warning(|warning| panic!("{warning:?}")).build().unwrap();
-    client.add_children("t", "token", Children::tasks(vec![task("row", 0); 2_000])).await.unwrap();
-    let numbers: Vec<_> = server.seen("POST").iter().map(|seen| seen.body["tasks"][0]["occurrence"].as_u64()).collect();
-    assert_eq!(numbers, [None, Some(1_000)]);
 }
 
 #[tokio::test]

@@ -9,7 +9,6 @@ use harness::until;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::scripted::{Scripted, problem};
 use crate::worker::{create, finished};
 
 #[derive(Serialize, Deserialize)]
@@ -62,21 +61,4 @@ async fn a_renamed_schedule_does_not_stay_or_return() {
     declaring(&client, "new").run(scenario).await.unwrap();
     assert!(client.schedule("report", "old").await.unwrap().is_none());
     server.stop().await;
-}
-
-#[tokio::test]
-async fn an_older_server_gets_each_schedule_once() {
-    const SINGLE: &str = "PUT /v1/codeq/schedules/report/old";
-    let server = Scripted::start(|seen, _| {
-        let schedule = json!({"name": "old", "command": "report", "timeZone": "UTC", "missed": "once",
-            "paused": false, "nextRuns": [], "runs": 0});
-        if seen.head.starts_with(SINGLE) { (200, schedule) } else { problem(503, "upgrade_in_progress") }
-    })
-    .await;
-    let declarations = || ready(server.seen("PUT /v1/codeq/schedule-owners/shop").len());
-    let scenario = async {
-        until("the worker keeps trying", declarations, |count| *count >= 3).await;
-    };
-    declaring(&Client::new(&server.url).unwrap(), "old").run(scenario).await.unwrap();
-    assert_eq!(server.seen(SINGLE).len(), 1);
 }
