@@ -67,10 +67,7 @@ fn table(groups: &[DeadGroup]) -> Vec<String> {
 
 /// Returns the row of a group, and indented ones for its variants.
 fn rows(group: &DeadGroup, variants_max: usize) -> Vec<Row> {
-    // Older servers send no title.
-    let titles = [group.title.as_str(), group.error_summary.as_deref().unwrap_or_default(), group.error.as_str()];
-    let title = plain(titles.into_iter().find(|title| !title.is_empty()).unwrap_or_default());
-    let title = shortened(&title, ERROR_CHARS_MAX);
+    let title = shortened(&plain(&group.title), ERROR_CHARS_MAX);
     let location = shortened(&group.location, LOCATION_CHARS_MAX);
     let mut rows = vec![cells![group.fingerprint, group.count, group.command, group.last_at, location, title]];
     let shown = &group.variants[..group.variants.len().min(variants_max)];
@@ -94,13 +91,13 @@ mod tests {
 
     use super::*;
 
-    /// Goal: the rows below a group add up to its count, and a group of an older server shows its error.
+    /// Goal: the rows below a group add up to its count.
     #[test]
     fn variants_follow_their_group() {
         let variant = ErrorVariant { fingerprint: "ab".into(), message: "no order 7".into(), count: 2 };
         let groups = [
             DeadGroup { title: "no order <*>".into(), count: 10, variants: vec![variant; 5], ..DeadGroup::default() },
-            DeadGroup { error: "timeout".into(), count: 1, ..DeadGroup::default() },
+            DeadGroup { title: "timeout".into(), count: 1, ..DeadGroup::default() },
         ];
         let lines = table(&groups);
         let words = |line: usize| lines[line].split_whitespace().collect::<Vec<_>>().join(" ");

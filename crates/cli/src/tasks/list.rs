@@ -1,7 +1,7 @@
 //! Requests a list and prints it page by page.
 
 use clap::Args;
-use client::{Answer, AnyRequest, Client, Code, Error};
+use client::{Answer, AnyRequest, Client, Error};
 use serde::de::DeserializeOwned;
 
 use crate::interrupt::Notice;
@@ -73,8 +73,7 @@ pub(crate) struct List<'a> {
 /// What only some lists need.
 #[derive(Default)]
 pub(crate) struct Extras<'a> {
-    /// Further parameters of a table, unless an older server refuses them. The formats for scripts keep the items that
-    /// earlier versions have printed.
+    /// Additional parameters of a table. The formats for scripts list only the items that the options select.
     pub(crate) of_table: Vec<(&'static str, String)>,
     /// Receives each item before its page is printed. An error ends the list.
     pub(crate) check: Option<&'a dyn Fn(&str) -> anyhow::Result<()>>,
@@ -102,7 +101,7 @@ impl List<'_> {
         extras: Extras<'_>,
         row: impl Fn(&T) -> Vec<String>,
     ) -> Result<(), CommandError> {
-        let mut optional = if format == Format::Table { extras.of_table } else { Vec::new() };
+        let of_table = if format == Format::Table { extras.of_table } else { Vec::new() };
         let mut table = Table { spans_tenants: extras.names_tenants, ..Table::new(self.header) };
         let mut progress = Progress::new();
         let notice = Notice::new("the list is incomplete".into());
@@ -110,16 +109,10 @@ impl List<'_> {
         let mut cursor: Option<String> = None;
         let mut is_latest = true;
         loop {
-            let mut query = [&self.query[..], &optional[..]].concat();
+            let mut query = [&self.query[..], &of_table[..]].concat();
             query.push(("limit", (self.limit - found).min(PAGE_MAX).to_string()));
             query.extend(cursor.clone().map(|cursor| ("cursor", cursor)));
-            let answer = match get_latest(client, self.path, &query, &mut is_latest).await {
-                Err(error) if error.is(Code::InvalidFilter) && cursor.is_none() && !optional.is_empty() => {
-                    optional.clear();
-                    continue;
-                }
-                answer => answer?,
-            };
+            let answer = get_latest(client, self.path, &query, &mut is_latest).await?;
             let text = String::from_utf8_lossy(&answer.body);
             let (page, items): (Page, _) = (answer.json()?, items(&text, self.member));
             if let Some(check) = extras.check {
@@ -151,7 +144,7 @@ impl List<'_> {
                 return Ok(());
             }
             if page.partial {
-                // Older servers do not count.
+                // Only the lists of tasks have a count.
                 let examined = if scanned > 0 { format!("{scanned} tasks examined, ") } else { String::new() };
                 notice.set(format!("the search has stopped and is incomplete: {examined}{found} found"));
                 progress.show(&format!("searching: {examined}{found} found"));

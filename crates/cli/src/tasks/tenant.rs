@@ -117,7 +117,7 @@ pub(crate) fn run(command: &TenantCommand) -> ExitCode {
     }
 }
 
-/// Says that several shards divide a limit. Older servers do not tell their number.
+/// Says that several shards divide a limit.
 async fn warn_of_parts(client: &Client, tenant: &str) {
     let answer = client.send(AnyRequest::get(&format!("/v1/codeq/tenants/{}/quota", path_segment(tenant)))).await;
     let shards = answer.ok().and_then(|answer| answer.json::<QuotaUsage>().ok()).map_or(1, |usage| usage.shards.len());

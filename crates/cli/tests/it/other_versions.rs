@@ -11,24 +11,17 @@ const ID: &str = "7b06e441-4628-8000-8000-000000030000";
 const AT: &str = "2026-11-21T09:00:00.000Z";
 
 /// Runs a command whose request gets this response.
-fn run_against(command: &str, status: &'static str, body: &Value) -> End {
-    run_against_all(command, vec![(status, body.to_string())])
-}
-
-/// Runs a command whose requests get these statuses and bodies in turn.
-fn run_against_all(command: &str, responses: Vec<(&'static str, String)>) -> End {
+fn run_against(command: &str, body: &Value) -> End {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let url = format!("http://{}", listener.local_addr().expect("it listens"));
+    let body = body.to_string();
     std::thread::spawn(move || {
-        for (status, body) in responses {
-            let (mut stream, _) = listener.accept()?;
-            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-            write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
-            stream.shutdown(Shutdown::Write)?;
-            // Closing with an unread body would reset the connection.
-            std::io::copy(&mut stream, &mut std::io::sink())?;
-        }
-        std::io::Result::Ok(())
+        let (mut stream, _) = listener.accept()?;
+        BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+        write!(stream, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
+        stream.shutdown(Shutdown::Write)?;
+        // Closing with an unread body would reset the connection.
+        std::io::copy(&mut stream, &mut std::io::sink())
     });
     let args: Vec<&str> = command.split(' ').chain(["--timeout", "5m"]).collect();
     run(&args, &[("CODEQ_ENDPOINTS", &url)])
@@ -36,7 +29,7 @@ fn run_against_all(command: &str, responses: Vec<(&'static str, String)>) -> End
 
 /// Runs a command whose request gets the response `body`, and returns its last line with single spaces.
 fn last_line(command: &str, body: &Value) -> String {
-    let end = run_against(command, "200 OK", body);
+    let end = run_against(command, body);
     assert_eq!(end.status, Some(0), "{command}: {end:?}");
     end.output.lines().last().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -69,27 +62,6 @@ fn lists_show_items_of_any_version() {
     assert_eq!(last_line("worker list -o json", &workers), r#"{"later":1,"workerId":"w"}"#);
 }
 
-#[test]
-fn a_cleanup_fails_if_the_server_ignores_or_refuses_its_age() {
-    let ignored = json!({"deleted": 0, "before": AT, "limit": 10_000});
-    let refused = json!({"status": 400, "code": "invalid_field", "error": "invalid field", "detail": "no such field",
-        "definite": true, "field": "olderThanSeconds"});
-    for (status, body) in [("200 OK", ignored), ("400 Bad Request", refused)] {
-        let end = run_against("task cleanup --older-than 0s", status, &body);
-        assert!(end.status == Some(1) && end.output.contains("upgrade it to 0.5"), "{end:?}");
-    }
-}
-
-/// Goal: a table omits in silence what version 0.4 cannot list. An explicit option fails.
-#[test]
-fn tables_need_no_new_parameters() {
-    let refused = json!({"status": 400, "code": "invalid_filter", "definite": true});
-    for (command, status) in [("task list", 0), ("batch list", 0), ("batch results b", 0), ("task list --waiting", 1)] {
-        let end = run_against_all(command, vec![("400 Bad Request", refused.to_string()), ("200 OK", "{}".into())]);
-        assert_eq!((end.status, end.output.lines().count()), (Some(status), 1), "{command}: {end:?}");
-    }
-}
-
 /// Goal: a script that reads only the results gets no part of a page with a missing one, unless it accepts that. Output
 /// that shows the cause is complete, with a warning.
 #[test]
@@ -106,7 +78,7 @@ fn a_missing_result_fails_only_as_a_field() {
         ("--field result.n --allow-missing", 0, true, false),
         ("--field state", 0, false, false),
     ] {
-        let end = run_against(&format!("batch results b {options}"), "200 OK", &page);
+        let end = run_against(&format!("batch results b {options}"), &page);
         assert_eq!((end.status, end.output.contains("4711")), (Some(status), has_result), "{options}: {end:?}");
         assert_eq!(end.output.contains("warning: missing results: 1;"), warns, "{options}: {end:?}");
     }

@@ -28,7 +28,7 @@ fn to_text(mut record: Record, batch: &Batch<String>) -> String {
     for name in ["called", "callbacks", "heldBy"] {
         record.remove(name);
     }
-    // Version 0.4 shows only the callback tasks that have started.
+    // Old stored batches record only the callback tasks that have started.
     let callbacks: Vec<Vec<String>> = if batch.callbacks.is_empty() {
         batch.called.iter().map(|task| cells![task.when, task.task_id]).collect()
     } else {

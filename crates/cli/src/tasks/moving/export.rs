@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use api::v1::resources::{self, Queue, Whoami};
 use api::v1::{TenantList, Topic};
 use clap::Args;
-use client::{AnyRequest, Client, Error};
+use client::{AnyRequest, Client};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -41,10 +41,10 @@ pub(crate) struct ExportArgs {
     /// Export only this queue. Can be given several times.
     #[arg(long = "queue", value_name = "QUEUE")]
     queues: Vec<String>,
-    /// Export dead letters too, and keep the place of each retry in its ordering key. The import needs version 0.6.
+    /// Export dead letters too, and keep the place of each retry in its ordering key.
     #[arg(long)]
     dead_letters: bool,
-    /// Export all tenants, with their dead letters, limits and quotas. For operators of a cluster of version 0.6.
+    /// Export all tenants, with their dead letters, limits and quotas. For operators of the cluster.
     #[arg(long, conflicts_with = "queues")]
     all_tenants: bool,
     /// Export leased tasks, tasks of batches and binary payloads as far as possible, with a warning for each.
@@ -75,13 +75,7 @@ pub(crate) fn export(args: &ExportArgs) -> ExitCode {
 }
 
 async fn list_tenants(client: &Client) -> Result<Vec<String>, CommandError> {
-    let list: TenantList = match client.send(AnyRequest::get("/v1/codeq/tenants")).await {
-        Err(Error::Refused(refusal)) if refusal.status == 404 => {
-            let why = "this server cannot list its tenants; upgrade it to 0.6, or export each tenant with --tenant";
-            return Err(anyhow::anyhow!(why).into());
-        }
-        answer => answer?.json()?,
-    };
+    let list: TenantList = client.send(AnyRequest::get("/v1/codeq/tenants")).await?.json()?;
     Ok(list.tenants.into_iter().map(|tenant| tenant.tenant_id).collect())
 }
 
@@ -156,7 +150,7 @@ async fn readable_tenant(client: &Client, queues: &[String]) -> Result<String, C
     let why = if roles == ["observer"] && own.is_empty() {
         "a token with the role observer cannot export, because it cannot read payloads".into()
     } else if own.is_empty() {
-        "the server lists no queue that the token can read; check the token, and upgrade a server before 0.6".into()
+        "the server lists no queue that the token can read; check the token".into()
     } else {
         let own = own.join(", ");
         format!("the token reads only the queues {own}; use a token for all queues, or name some with --queue")
@@ -251,13 +245,7 @@ impl Export<'_> {
         let query = vec![("state", "WAITING".to_owned()), ("order", "created".to_owned())];
         let (mut pages, mut count) = (Pages::new("/v1/codeq/tasks", "tasks", query), 0_usize);
         let queues = &self.args.queues;
-        loop {
-            let tasks = match pages.next::<ReceivedTask>(self.client).await {
-                // Servers before version 0.5 cannot list such tasks.
-                Err(CommandError::Request(error)) if error.code() == "invalid_filter" => None,
-                page => page?,
-            };
-            let Some(tasks) = tasks else { break };
+        while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
             let is_exported = |queue: &str| queues.is_empty() || queues.iter().any(|name| name == queue);
             count += tasks.iter().filter(|source| is_exported(source.task().command)).count();
         }

@@ -212,7 +212,7 @@ impl Import<'_> {
         let body = json!(policy).to_string();
         match self.client.send(AnyRequest::put(&policy_path(&task.queue)).body(body).header("if-match", "0")).await {
             Ok(_) => self.provisional.extend([queue]),
-            // The queue has a policy, or this version spreads no queue. The exported policy reports any other reason.
+            // The queue has a policy already. The exported policy reports any other reason.
             Err(Error::Refused(_)) => {}
             Err(error) => return Err(error.into()),
         }

@@ -135,26 +135,15 @@ impl<'a> QueueExport<'a> {
     /// Returns the id of the head of each ordering key, and notes the delayed tasks that hold up their keys.
     async fn heads(&mut self) -> Result<BTreeMap<String, Id>, CommandError> {
         let mut heads = BTreeMap::new();
-        let (mut pages, mut is_exact) = (self.pages(&WAITING, "created", ("hasTurn", "true")), true);
-        loop {
-            let tasks = match pages.next::<ReceivedTask>(self.client).await {
-                // Servers before version 0.6 do not tell. The turn nearly always is with the oldest candidate.
-                Err(CommandError::Request(error)) if is_exact && error.code() == "invalid_filter" => {
-                    (pages, is_exact) = (self.pages(&WAITING, "created", ("include", "")), false);
-                    continue;
-                }
-                page => page?,
-            };
-            let Some(tasks) = tasks else { return Ok(heads) };
+        let mut pages = self.pages(&WAITING, "created", ("hasTurn", "true"));
+        while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
             for (key, source) in tasks.iter().filter_map(|source| Some((source.options().ordering_key?, source))) {
                 let task = source.task();
-                let is_delayed = task.state == "DELAYED";
-                if is_exact || !is_delayed || task.attempts > 0 {
-                    self.retries.extend(is_delayed.then(|| task.id.as_str().to_owned()));
-                    heads.entry(key.into()).or_insert(task.id);
-                }
+                self.retries.extend((task.state == "DELAYED").then(|| task.id.as_str().to_owned()));
+                heads.entry(key.into()).or_insert(task.id);
             }
         }
+        Ok(heads)
     }
 
     async fn find_superseded(&self) -> Result<BTreeSet<String>, CommandError> {

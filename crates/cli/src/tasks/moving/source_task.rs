@@ -14,7 +14,7 @@ const OPTIONS: [&str; 8] =
 /// The fields of a task that say how its last attempt has failed.
 const FAILURE: [&str; 3] = ["error", "errorType", "errorStack"];
 
-/// The start of the keys of producer sessions. Servers before 0.4 show them, and they are no names of tasks.
+/// The start of the keys of producer sessions. Old stored tasks can have one as their idempotency key.
 const SESSION_KEY_PREFIX: &str = "codeq-session:";
 
 /// The start of the key of a task that has none of its own. The server recognises such keys, and divides their tasks

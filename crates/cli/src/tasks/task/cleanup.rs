@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::anyhow;
 use api::json::{Int, to_vec};
 use api::v1::CleanupBody;
 use clap::Args;
-use client::{AnyRequest, Client, Code, Error, Repeat};
+use client::{AnyRequest, Client, Repeat};
 use serde::{Deserialize, Serialize};
 
 use crate::duration::duration;
@@ -36,8 +35,7 @@ pub(crate) struct CleanupArgs {
 #[serde(rename_all = "camelCase")]
 struct Response {
     deleted: u64,
-    /// Absent if the server has ignored the age.
-    kept: Option<u64>,
+    kept: u64,
     next_cursor: Option<String>,
 }
 
@@ -79,26 +77,13 @@ async fn delete_all(client: &Client, args: &CleanupArgs, totals: &mut Totals) ->
             ..CleanupBody::default()
         });
         let request = AnyRequest::post("/v1/codeq/admin/tasks/cleanup", body, Repeat::Always);
-        let response: Response = match client.send(request).await {
-            Err(error) if is_of_older_server(&error) => return Err(unsupported()),
-            answer => answer?.json()?,
-        };
+        let response: Response = client.send(request).await?.json()?;
         totals.deleted += response.deleted;
-        totals.kept += response.kept.ok_or_else(unsupported)?;
+        totals.kept += response.kept;
         cursor = response.next_cursor;
         if cursor.is_none() {
             return Ok(());
         }
         progress.show(&format!("{} deleted, {} kept", totals.deleted, totals.kept));
     }
-}
-
-/// The command sends only valid ages, so a server that refuses the field does not know it.
-fn is_of_older_server(error: &Error) -> bool {
-    let field = error.problem().and_then(|problem| problem.field.as_deref());
-    error.is(Code::RouteNotFound) || field == Some("olderThanSeconds")
-}
-
-fn unsupported() -> CommandError {
-    anyhow!("the server cannot delete tasks by their age; upgrade it to 0.5 or later").into()
 }
