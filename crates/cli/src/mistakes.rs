@@ -48,6 +48,11 @@ fn with_tip(mut error: Error, args: &[OsString]) -> Error {
         error.remove(ContextKind::Suggested);
         error.insert(ContextKind::SuggestedArg, ContextValue::String("--dead-letter-label".into()));
     }
+    if error.get(ContextKind::InvalidArg).is_some_and(|flag| flag.to_string() == "--counts-from-start") {
+        let tip = "an interval always counts from --start-at; to count from 1970, start at a multiple of the interval";
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
     let tip =
         TIPS.iter().find(|(words, kind, _)| *kind == error.kind() && args.iter().skip(1).take(words.len()).eq(*words));
     if let Some((.., tip)) = tip.filter(|_| error.get(ContextKind::SuggestedArg).is_none()) {

@@ -50,8 +50,6 @@ pub struct NewSchedule {
     #[serde(skip_serializing_if = "Option::is_none")]
     start_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    counts_from_start: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     end_at: Option<String>,
 }
 
@@ -79,7 +77,6 @@ impl NewSchedule {
             overlap: None,
             batch: false,
             start_at: None,
-            counts_from_start: None,
             end_at: None,
         }
     }
@@ -110,17 +107,10 @@ impl NewSchedule {
         NewSchedule { batch: true, ..self }
     }
 
-    /// Sets the time before which the schedule does not run.
+    /// Sets the time before which the schedule does not run. An interval counts from this time.
     #[must_use]
     pub fn start_at(self, time: SystemTime) -> NewSchedule {
         NewSchedule { start_at: Some(rfc3339(time)), ..self }
-    }
-
-    /// Sets whether the interval counts from the start, or from the Unix epoch. Default: that of the server's setting
-    /// `defaults`.
-    #[must_use]
-    pub fn counts_from_start(self, counts: bool) -> NewSchedule {
-        NewSchedule { counts_from_start: Some(counts), ..self }
     }
 
     /// Sets the time after which the schedule does not run.

@@ -17,7 +17,7 @@ fn synonyms_work() {
     let batch = server.line(r#"batch create {"tasks":[{"command":"sms","payload":1}]} --field id"#);
     let operation = server.line("dlq redrive --dry-run --field id");
     for (synonym, name, arguments) in [
-        ("batch show", "batch get", &batch),
+        ("batch show", "batch get", batch.as_str()),
         ("schedule show", "schedule get", "mail nightly"),
         ("operation show", "operation get", &operation),
         ("members", "member list", "--field id,name"),
@@ -42,6 +42,7 @@ fn a_word_of_the_api_is_refused_with_the_name_to_use() {
         ("queue stats mail", "codeq queue get"),
         ("dlq list --topic=lost", "--dead-letter-label"),
         ("queue policy set mail --dead-letter-topic lost", "--dead-letter-label"),
+        ("schedule set mail often --every 1h --counts-from-start false", "--start-at"),
     ] {
         let refused = run(&words(&format!("{command} --endpoints unix:absent.sock")), &[]);
         let has_tip = refused.output.lines().any(|line| line.contains("tip:") && line.contains(name));

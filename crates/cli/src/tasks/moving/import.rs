@@ -232,7 +232,6 @@ impl Import<'_> {
         let Schedule { queue, name, paused, task, .. } = schedule;
         let mut rule = schedule.rule.clone();
         rule.extend(schedule.first_multiple().map(|start| ("startAt".to_owned(), json!(start))));
-        rule.extend(schedule.counts_from_start.then(|| ("countsFromStart".to_owned(), json!(true))));
         let path = format!("/v1/codeq/schedules/{}/{}", path_segment(queue), path_segment(name));
         put(&self.client, &path, &ScheduleBody { task: &task.0, rule: &rule }).await?;
         if *paused {

@@ -20,7 +20,7 @@ use crate::tasks::schedule::target::ScheduleArgs;
 use crate::tasks::spelling::warn_if_similar;
 
 /// The members of a schedule that define it, besides `task` and the one that says when it runs.
-const OPTIONS: [&str; 7] = ["timeZone", "missed", "overlap", "batch", "startAt", "endAt", "countsFromStart"];
+const OPTIONS: [&str; 6] = ["timeZone", "missed", "overlap", "batch", "startAt", "endAt"];
 
 /// What happens to missed runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -63,9 +63,6 @@ pub(crate) struct DefinitionArgs {
     /// Time before which the schedule does not run: RFC 3339, or a date such as 2027-02-01 for its 00:00 in UTC.
     #[arg(long, value_name = "TIME", value_parser = time)]
     start_at: Option<String>,
-    /// Whether --every counts from --start-at, or from 1970.
-    #[arg(long, value_name = "true|false", hide_possible_values = true)]
-    counts_from_start: Option<bool>,
     /// Time after which the schedule does not run, in the same forms.
     #[arg(long, value_name = "TIME", value_parser = time)]
     end_at: Option<String>,
@@ -91,7 +88,7 @@ pub(super) async fn set(client: &Client, args: &DefinitionArgs) -> Result<(), Co
         Vec::from_iter(before.into_iter().filter(|(name, value)| !is_kept(name, value)).map(|(name, _)| name))
     };
     let mut dropped = lost(before.own, &given.own, &after.own);
-    dropped.retain(|name| OPTIONS.contains(&name.as_str()) && name != "countsFromStart");
+    dropped.retain(|name| OPTIONS.contains(&name.as_str()));
     dropped.extend(lost(before.task, &given.task, &after.task));
     if !dropped.is_empty() {
         let advice = "codeq schedule edit keeps what it does not name";
@@ -103,7 +100,7 @@ pub(super) async fn set(client: &Client, args: &DefinitionArgs) -> Result<(), Co
 pub(super) async fn edit(client: &Client, args: &DefinitionArgs) -> Result<(), CommandError> {
     let (given, mut whole) = (args.given()?, Definition::of(&args.target.read(client).await?)?);
     if args.cron.is_some() {
-        whole.own.retain(|name, _| name != "intervalSeconds" && name != "countsFromStart");
+        whole.own.remove("intervalSeconds");
     } else if args.every.is_some() {
         whole.own.remove("cron");
     }
@@ -159,7 +156,6 @@ impl DefinitionArgs {
             "batch": self.batch.then_some(true),
             "startAt": self.start_at.as_deref().and_then(with_time_of_day),
             "endAt": self.end_at.as_deref().and_then(with_time_of_day),
-            "countsFromStart": self.counts_from_start,
         }))?;
         own.retain(|_, value| value.get() != "null");
         let payload = read_json("payload", self.payload.as_deref().unwrap_or("null"))?;
