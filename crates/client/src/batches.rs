@@ -219,14 +219,14 @@ impl NewBatch {
         self
     }
 
-    /// Sets whether its tasks wait for room. Default: that of the server's setting `defaults`.
+    /// Sets whether its tasks wait for room. Default: [`WhenFull::Wait`].
     #[must_use]
     pub fn when_full(self, choice: WhenFull) -> NewBatch {
         NewBatch { when_full: Some(choice), ..self }
     }
 
-    /// Sets what a redrive repeats. Not for a child batch, which follows its parent. Default: as for
-    /// [`NewBatch::when_full`].
+    /// Sets what a redrive repeats. Not for a child batch, which follows its parent. Default:
+    /// [`OnRedrive::Repeat`].
     #[must_use]
     pub fn on_redrive(self, choice: OnRedrive) -> NewBatch {
         NewBatch { on_redrive: Some(choice), ..self }

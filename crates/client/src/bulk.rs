@@ -57,12 +57,12 @@ impl Bulk {
     }
 
     /// Makes a redrive or a retry ignore or follow unique keys, ordering keys, the size of payloads and the state of
-    /// batches. Default: that of the server's setting `defaults`.
+    /// batches. Default: `false`.
     pub fn force(self, force: bool) -> Bulk {
         Bulk { force: Some(force), ..self }
     }
 
-    /// Makes a redrive or a retry wait for room in a full queue, or skip the task. Default: as for [`Bulk::force`].
+    /// Makes a redrive or a retry wait for room in a full queue, or skip the task. Default: [`WhenFull::Wait`].
     pub fn when_full(self, choice: WhenFull) -> Bulk {
         Bulk { when_full: Some(choice), ..self }
     }

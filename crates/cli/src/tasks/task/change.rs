@@ -58,8 +58,7 @@ struct InputArgs {
     /// New payload: any JSON value except null, or `-` for standard input.
     #[arg(long, value_name = "JSON")]
     payload: Option<String>,
-    /// Keep or clear the saved steps. Default: clear them if the payload changes, unless the server has the defaults
-    /// of 0.4.
+    /// Keep or clear the saved steps. Default: clear them if the payload changes.
     #[arg(long, value_name = "CHOICE", value_parser = ["keep", "clear"])]
     saved_state: Option<String>,
 }
