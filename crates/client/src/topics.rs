@@ -1,7 +1,7 @@
 //! The policies of queues, and the limits and quotas of tenants.
 
 use api::Code;
-use api::v1::{self, Limits, TenantLimits as TenantPolicy, TenantQuota};
+use api::v1::{TenantLimits as TenantPolicy, TenantQuota, Topic as VersionedPolicy, TopicPolicy as QueuePolicy};
 use bytes::Bytes;
 use hyper::Method;
 use hyper::header::{HeaderValue, IF_MATCH};
@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::policies::{QueuePolicy, TenantLimits, Topic, TopicPolicy, VersionedPolicy};
 use crate::repeat::Repeat;
 use crate::request::{body, path_segment};
 use crate::routes::optional;
@@ -45,18 +44,6 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn queue_policy(&self, name: &str) -> Result<Option<VersionedPolicy>, Error> {
-        self.read_policy(name).await
-    }
-
-    /// The same as [`Client::queue_policy`], without rates below one start a minute.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn topic(&self, name: &str) -> Result<Option<Topic>, Error> {
-        self.read_policy(name).await
-    }
-
-    async fn read_policy<L: Limits>(&self, name: &str) -> Result<Option<v1::Topic<v1::TopicPolicy<L>>>, Error> {
         optional(self.ask(&self.get(&format!("{TOPICS}/{}", path_segment(name)))?).await, Code::TopicNotFound)
     }
 
@@ -65,14 +52,6 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn queue_policies(&self) -> Result<Vec<VersionedPolicy>, Error> {
-        self.all_pages(TOPICS, "topics").await
-    }
-
-    /// The same as [`Client::queue_policies`], without rates below one start a minute.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn topics(&self) -> Result<Vec<Topic>, Error> {
         self.all_pages(TOPICS, "topics").await
     }
 
@@ -111,23 +90,6 @@ impl Client {
         policy: &QueuePolicy,
         version: Option<u64>,
     ) -> Result<VersionedPolicy, Error> {
-        self.write_policy(name, policy, version).await
-    }
-
-    /// The same as [`Client::set_queue_policy`], without rates below one start a minute.
-    ///
-    /// # Errors
-    /// As for that method.
-    pub async fn set_topic(&self, name: &str, policy: &TopicPolicy, version: Option<u64>) -> Result<Topic, Error> {
-        self.write_policy(name, policy, version).await
-    }
-
-    async fn write_policy<L: Limits>(
-        &self,
-        name: &str,
-        policy: &v1::TopicPolicy<L>,
-        version: Option<u64>,
-    ) -> Result<v1::Topic<v1::TopicPolicy<L>>, Error> {
         // After a lost answer, a call with a version would find the version that it has made itself.
         let repeat = if version.is_some() { Repeat::IfDefinite } else { Repeat::Always };
         let path = format!("{TOPICS}/{}", path_segment(name));
@@ -148,7 +110,6 @@ impl Client {
     }
 
     /// Limits the ready and delayed tasks of each fairness key in the queue `name`, or removes that limit.
-    /// [`Client::set_queue_policy`] replaces the whole policy, and so removes it too.
     ///
     /// # Errors
     /// See [`Error`]. `policy_invalid` if the number is out of range.
@@ -180,27 +141,11 @@ impl Client {
         self.ask(&self.get(&tenant_path(tenant))?).await
     }
 
-    /// The same as [`Client::tenant_policy`], without rates below one start a minute.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn tenant_limits(&self, tenant: &str) -> Result<TenantLimits, Error> {
-        self.ask(&self.get(&tenant_path(tenant))?).await
-    }
-
     /// Replaces the limits of all queues of a tenant together.
     ///
     /// # Errors
     /// See [`Error`]. `policy_invalid` if a value is out of range.
     pub async fn set_tenant_policy(&self, tenant: &str, limits: &TenantPolicy) -> Result<TenantPolicy, Error> {
-        self.ask(&self.prepare(Method::PUT, &tenant_path(tenant), body(limits), Repeat::Always)?).await
-    }
-
-    /// The same as [`Client::set_tenant_policy`], without rates below one start a minute.
-    ///
-    /// # Errors
-    /// As for that method.
-    pub async fn limit_tenant(&self, tenant: &str, limits: &TenantLimits) -> Result<TenantLimits, Error> {
         self.ask(&self.prepare(Method::PUT, &tenant_path(tenant), body(limits), Repeat::Always)?).await
     }
 

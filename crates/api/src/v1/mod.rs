@@ -42,7 +42,4 @@ pub use requests::{
     ReleaseBody, RenewBody, ResultBatchBody, ResultBody, ResultItem, SaveBody, SavedStateChoice, ScheduleBody,
     ScheduledTask, SignInBody, SsoFinishBody, SsoStartBody, SubscribeBody, WhenFull,
 };
-pub use topic::{
-    Limits, QueueLimits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention,
-    WholePolicy,
-};
+pub use topic::{TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};

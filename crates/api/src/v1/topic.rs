@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::v1::limits::{ATTEMPT_SECONDS_MAX, BACKOFF_SECONDS_MAX, CLAIM_INTERVAL_SECONDS_MAX, QUEUE_NAME_PATTERN};
@@ -33,16 +32,11 @@ pub const LEASE_SECONDS_MAX: u64 = 7 * 86_400;
 /// Maximum time for which an idempotency key remains bound.
 pub const WINDOW_SECONDS_MAX: u64 = 30 * 86_400;
 
-/// A type for the limits in a policy. The Rust SDK has further ones, because its released types cannot get fields.
-pub trait Limits: Default + PartialEq + Serialize + DeserializeOwned {}
-
-impl Limits for TopicLimits {}
-
 /// The policy of a queue and its version.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[schemars(deny_unknown_fields, rename = "Topic")]
-pub struct Topic<P = WholePolicy> {
+#[schemars(deny_unknown_fields)]
+pub struct Topic {
     /// The tenant and the name of the queue, separated by a period.
     pub topic_id: String,
     /// The tenant.
@@ -51,7 +45,7 @@ pub struct Topic<P = WholePolicy> {
     #[schemars(pattern(QUEUE_NAME_PATTERN))]
     pub topic_name: String,
     /// The policy.
-    pub policy: P,
+    pub policy: TopicPolicy,
     /// 1 for a new policy, and one more for every change.
     #[schemars(range(min = 1))]
     pub version: u64,
@@ -65,22 +59,9 @@ pub struct Topic<P = WholePolicy> {
 
 /// The policy of a queue. A field that is 0, empty or absent leaves the decision to the settings of the server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[schemars(deny_unknown_fields, rename = "TopicPolicy")]
-pub struct WholePolicy {
-    /// The fields that the Rust SDK has released as a type, which cannot grow.
-    #[serde(flatten)]
-    pub rules: TopicPolicy,
-    /// `true` spreads the queue over all shards, and makes its order approximate. `false` and every limit except
-    /// `maxPayloadBytes` return it to one shard, or keep it there despite the setting `spreadQueues`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub spread: Option<bool>,
-}
-
-/// The policy of a queue, except `spread`. A field that is 0, empty or absent leaves the decision to the settings.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default, expecting = "an object", bound = "L: Limits")]
-#[schemars(deny_unknown_fields, bound = "L: Limits + JsonSchema")]
-pub struct TopicPolicy<L = TopicLimits> {
+#[serde(rename_all = "camelCase", default, expecting = "an object")]
+#[schemars(deny_unknown_fields)]
+pub struct TopicPolicy {
     /// The priorities of new tasks, 1 to 10 numbers from 0 to 10. A new task gets the highest one that is not above its
     /// own, or the lowest.
     #[serde(skip_serializing_if = "is_default")]
@@ -121,7 +102,7 @@ pub struct TopicPolicy<L = TopicLimits> {
     pub idempotency_window_seconds: f64,
     /// The limits of the queue.
     #[serde(skip_serializing_if = "is_default")]
-    pub limits: L,
+    pub limits: TopicLimits,
     /// How many tasks of a fairness key workers get in a round, 1 to 100. Other keys have the weight 1.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(extend(
@@ -129,6 +110,10 @@ pub struct TopicPolicy<L = TopicLimits> {
         "additionalProperties" = {"type": "integer", "minimum": 1, "maximum": WEIGHT_MAX},
     ))]
     pub fairness_weights: BTreeMap<String, i64>,
+    /// `true` spreads the queue over all shards, and makes its order approximate. `false` and every limit except
+    /// `maxPayloadBytes` return it to one shard, or keep it there despite the setting `spreadQueues`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spread: Option<bool>,
 }
 
 /// How long ended tasks are kept, in seconds.
@@ -238,44 +223,6 @@ pub struct TopicLimits {
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub claim_burst_per_key: Option<i64>,
 }
-
-/// The limits of a queue, except `maxPendingPerKey`. An absent field means no limit; the server refuses 0.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default, expecting = "an object")]
-pub struct QueueLimits {
-    /// Maximum number of ready and delayed tasks. The server refuses further ones.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_pending: Option<i64>,
-    /// Maximum number of leased tasks at one time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_in_flight: Option<i64>,
-    /// How many tasks can start in a minute, on average.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub claims_per_minute: Option<i64>,
-    /// Average time between the starts of two tasks, for rates below one a minute.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub claim_interval_seconds: Option<i64>,
-    /// How many tasks can start at once after a quiet time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub claim_burst: Option<i64>,
-    /// Maximum size of a payload in bytes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_payload_bytes: Option<i64>,
-    /// Maximum number of leased tasks with the same fairness key at one time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_in_flight_per_key: Option<i64>,
-    /// How many tasks with the same fairness key can start in a minute, on average.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub claims_per_minute_per_key: Option<i64>,
-    /// Average time between the starts of two tasks with the same fairness key, for rates below one a minute.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub claim_interval_seconds_per_key: Option<i64>,
-    /// How many tasks with the same fairness key can start at once after a quiet time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub claim_burst_per_key: Option<i64>,
-}
-
-impl Limits for QueueLimits {}
 
 /// The limits of all queues of a tenant together. An absent field means no limit; the server refuses 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -193,7 +193,7 @@ async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
     };
     let version = known.as_ref().map_or(0, |known| known.version);
     let mut policy = known.map(|known| known.policy).unwrap_or_default();
-    args.apply(&mut policy.rules)?;
+    args.apply(&mut policy)?;
     policy.spread = args.spread.or(policy.spread);
     let body = serde_json::to_vec(&policy).map_err(anyhow::Error::from)?;
     // With the version, a change that someone else makes at the same time is not lost.
@@ -215,7 +215,7 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
         "PENDING/KEY",
     ];
     let row = |Topic { topic_name, version, policy, .. }: &Topic| {
-        let limits = &policy.rules.limits;
+        let limits = &policy.limits;
         cells![
             topic_name,
             version,
@@ -223,9 +223,9 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
             rate_cell(limits.claims_per_minute, limits.claim_interval_seconds),
             limits.max_in_flight_per_key,
             rate_cell(limits.claims_per_minute_per_key, limits.claim_interval_seconds_per_key),
-            NonZero::new(policy.rules.max_consumers),
+            NonZero::new(policy.max_consumers),
             limits.max_pending,
-            NonZero::new(policy.rules.max_attempts),
+            NonZero::new(policy.max_attempts),
             limits.max_pending_per_key,
         ]
     };

@@ -99,12 +99,6 @@ async fn answers_have_the_names_of_the_openapi_document() {
          parentTaskId waiting webhook",
     );
     check(fields::<sdk::TaskLogs>(), "TaskLogs", "");
-    check(fields::<sdk::TenantLimits>(), "TenantLimits", "claimIntervalSeconds");
-    check(
-        fields::<sdk::TopicLimits>(),
-        "TopicLimits",
-        "claimIntervalSeconds claimIntervalSecondsPerKey maxPendingPerKey",
-    );
     check(fields::<sdk::Waiting>(), "Waiting", "");
     check(fields::<sdk::Warning>(), "Warning", "");
     check(fields::<sdk::WorkerInfo>(), "Worker", "lastExtendAt nodes");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::v1::resources::{TopicChanges, TopicPage};
-use api::v1::{TenantLimits, Topic, WholePolicy};
+use api::v1::{TenantLimits, Topic, TopicPolicy};
 use api::{ApiResult, Code, Problem};
 use base::{Position, ShardId};
 use cluster::Freshness;
@@ -21,7 +21,7 @@ use crate::queries;
 use crate::queues::listing;
 use crate::queues::policy_fields::{check_required, policy_to_api, read_policy, topic_to_api};
 use crate::queues::ranges::broken;
-use crate::queues::strict_json::{POLICY_PARTS, merge, read_strictly, read_whole_policy};
+use crate::queues::strict_json::{POLICY_PARTS, merge, read_strictly};
 use crate::queues::tenants::read_limits_of;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
@@ -116,9 +116,9 @@ impl Policies {
         required: Required,
     ) -> ApiResult<PolicyWrite<'a>> {
         let shard = self.shard_of(caller, command)?;
-        let topic = read_whole_policy(json)?;
+        let topic: TopicPolicy = read_strictly(json, &POLICY_PARTS)?;
         if required == Required::AsInCodeq {
-            check_required(&topic.rules)?;
+            check_required(&topic)?;
         }
         Ok(PolicyWrite { command, policy: Some(self.check_policy(caller, command, &topic)?), shard })
     }
@@ -215,8 +215,8 @@ impl Policies {
         Ok(self.shards.home_of(caller.tenant(), command))
     }
 
-    fn check_policy(&self, caller: Caller<'_>, command: &str, topic: &WholePolicy) -> ApiResult<Arc<QueuePolicy>> {
-        let mut policy = read_policy(&topic.rules, command, self.settings.limits.payload_bytes_max)?;
+    fn check_policy(&self, caller: Caller<'_>, command: &str, topic: &TopicPolicy) -> ApiResult<Arc<QueuePolicy>> {
+        let mut policy = read_policy(topic, command, self.settings.limits.payload_bytes_max)?;
         policy.spread = topic.spread.map(|spreads| if spreads { self.shards.count() } else { 0 });
         if topic.spread == Some(true) && !policy.allows_spreading() {
             caller.warnings.add("spread", "spread has no effect while the policy has a limit that counts tasks");

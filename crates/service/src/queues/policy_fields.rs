@@ -7,7 +7,7 @@ use api::v1::resources::{
     CONSUMERS_MAX, LEASE_SECONDS_MAX, LIMIT_MAX, POLICY_ATTEMPTS_MAX, RETENTION_SECONDS_MAX, WEIGHT_MAX, WEIGHTS_MAX,
     WINDOW_SECONDS_MAX,
 };
-use api::v1::{Topic, TopicLease, TopicLimits, TopicPolicy, TopicRetention, WholePolicy};
+use api::v1::{Topic, TopicLease, TopicLimits, TopicPolicy, TopicRetention};
 use api::{ApiResult, Problem};
 use base::Millis;
 use config::settings::Names;
@@ -133,7 +133,7 @@ pub(super) fn topic_to_api(tenant: &str, name: &str, view: &PolicyView) -> Topic
 }
 
 /// The inverse of [`read_policy`].
-pub(super) fn policy_to_api(policy: &QueuePolicy) -> WholePolicy {
+pub(super) fn policy_to_api(policy: &QueuePolicy) -> TopicPolicy {
     let number = |value: Option<u64>| value.unwrap_or_default() as i64;
     let limit = |value: Option<u64>| value.map(|value| value as i64);
     let whole = |length: Option<Millis>| number(length.map(|length| length.0 / 1000));
@@ -141,7 +141,7 @@ pub(super) fn policy_to_api(policy: &QueuePolicy) -> WholePolicy {
     let [claims_per_minute, claim_interval_seconds, claim_burst] = rate_to_api(limits.rate);
     let [claims_per_minute_per_key, claim_interval_seconds_per_key, claim_burst_per_key] =
         rate_to_api(limits.rate_per_key);
-    let rules = TopicPolicy {
+    TopicPolicy {
         priority_tiers: policy.priority_tiers.iter().map(|tier| (*tier).into()).collect(),
         max_attempts: policy.max_attempts.unwrap_or_default().into(),
         dead_letter_topic_ref: policy.dead_letter_topic.to_string(),
@@ -178,8 +178,8 @@ pub(super) fn policy_to_api(policy: &QueuePolicy) -> WholePolicy {
             .iter()
             .map(|(key, weight)| (key.to_string(), (*weight).into()))
             .collect(),
-    };
-    WholePolicy { rules, spread: policy.spread.map(|shards| shards > 0) }
+        spread: policy.spread.map(|shards| shards > 0),
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! Reads the JSON of policies and limits. Unknown fields are an error, because a misspelled limit would not hold.
 
-use api::v1::WholePolicy;
 use api::{ApiResult, Problem};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -16,13 +15,6 @@ const VALUES_MAX: usize = 5_000;
 /// Reads a body whose members `parts` are objects.
 pub(super) fn read_strictly<T: DeserializeOwned>(body: &[u8], parts: &[&str]) -> ApiResult<T> {
     convert(&parse(body, parts)?)
-}
-
-/// Reads a policy. Its parts are converted separately, because `serde` hides the unknown fields of a flattened one.
-pub(super) fn read_whole_policy(body: &[u8]) -> ApiResult<WholePolicy> {
-    let mut json = parse(body, &POLICY_PARTS)?;
-    let spread = json.as_object_mut().and_then(|members| members.remove("spread")).unwrap_or_default();
-    Ok(WholePolicy { rules: convert(&json)?, spread: convert(&spread)? })
 }
 
 fn invalid(why: &str) -> Box<Problem> {
@@ -91,7 +83,8 @@ mod tests {
             (r#"{"partitions": 3}"#, Some("partitions")),
             (r#"{"limits": {"maxColours": 3}}"#, Some("limits.maxColours")),
         ] {
-            let problem = read_whole_policy(body.as_bytes()).expect_err("it is malformed");
+            let problem =
+                read_strictly::<api::v1::TopicPolicy>(body.as_bytes(), &POLICY_PARTS).expect_err("it is malformed");
             assert_eq!((problem.code, problem.field.as_deref()), (Code::InvalidBody, field), "{body}");
             assert!(problem.error_text().starts_with("invalid request body: "), "{}", problem.error_text());
         }

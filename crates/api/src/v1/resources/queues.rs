@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use crate::time::Time;
-use crate::v1::topic::{TenantLimits, Topic, WholePolicy};
+use crate::v1::topic::{TenantLimits, Topic, TopicPolicy};
 
 /// The statistics of a queue. A queue that has never had a task is empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -170,7 +170,7 @@ pub struct QueuePage {
 /// A whole policy. With the header `Codeq-Payload: json`, no field is required.
 #[derive(Clone, Debug, JsonSchema)]
 #[schemars(inline, extend("required" = ["priorityTiers", "maxAttempts", "deadLetterTopicRef"]))]
-pub struct NewTopicPolicy(pub WholePolicy);
+pub struct NewTopicPolicy(pub TopicPolicy);
 
 /// The fields of a `TopicPolicy` to change. `null` removes a field.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -179,7 +179,7 @@ pub struct TopicChanges(#[schemars(schema_with = "changes_of_policy")] pub Map<S
 /// Returns the schema of a policy in which every member can be `null`.
 fn changes_of_policy(_: &mut SchemaGenerator) -> Schema {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-    let mut schema = settings.into_generator().subschema_for::<WholePolicy>().to_value();
+    let mut schema = settings.into_generator().subschema_for::<TopicPolicy>().to_value();
     allow_null_members(&mut schema);
     schema.try_into().expect("it is still an object")
 }
