@@ -286,8 +286,8 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
                 "state": format!("{:?}", ended.task.state).to_uppercase(),
                 "result": ended.result.result,
                 "error": ended.result.error,
-                "errorType": ended.error_type,
-                "errorStack": ended.error_stack,
+                "errorType": ended.result.error_type,
+                "errorStack": ended.result.error_stack,
             }))
         }
         Request::Cancel { task } => {

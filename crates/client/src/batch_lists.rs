@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use serde::Deserialize;
 
-use crate::batch_details::{BatchDetails, BatchState};
+use crate::batch_state::{Batch, BatchState};
 use crate::batches::{BATCHES, batch_path};
 use crate::client::Client;
 use crate::error::Error;
@@ -106,7 +106,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`]. `event_type_not_allowed` if the token is limited to some queues.
-    pub async fn batches(&self, filter: &BatchFilter, paging: &Paging) -> Result<Page<BatchDetails>, Error> {
+    pub async fn batches(&self, filter: &BatchFilter, paging: &Paging) -> Result<Page<Batch>, Error> {
         self.page(BATCHES, "batches", &filter.conditions, paging).await
     }
 

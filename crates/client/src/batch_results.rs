@@ -94,30 +94,7 @@ pub enum ResultsOf {
     Final,
 }
 
-/// A [`Dependency`] that also says why it has no result. Texts that it lacks are empty.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-#[non_exhaustive]
-pub struct DependencyDetails {
-    /// Its name in the batch.
-    pub name: String,
-    /// Its id.
-    pub task_id: String,
-    /// The state in which it has ended, unless it has completed.
-    pub state: Option<State>,
-    /// Its result. Prefer [`value`](DependencyDetails::value).
-    pub result: Option<Box<RawValue>>,
-    /// Whether its result is not included, for example because of its size. See [`Client::batch_results`].
-    pub result_omitted: bool,
-    /// Its error, unless it has completed.
-    pub error: String,
-    /// Whether the batch continues without it.
-    pub skipped: bool,
-    /// The child batch whose failure has started the callback task `died`.
-    pub child_batch_id: String,
-}
-
-impl DependencyDetails {
+impl Dependency {
     /// Parses the value that the handler has returned, as [`ResultRecord::value`](crate::ResultRecord::value) does.
     ///
     /// # Errors
@@ -129,14 +106,6 @@ impl DependencyDetails {
             None if self.result_omitted => Err(missing(&self.name, "it is not included; read it with batch_results")),
             None => value_of(self.result.as_deref()),
         }
-    }
-}
-
-impl From<&Dependency> for DependencyDetails {
-    /// An absent result counts as omitted, because its cause is unknown.
-    fn from(dependency: &Dependency) -> DependencyDetails {
-        let Dependency { name, task_id, result } = dependency.clone();
-        DependencyDetails { name, task_id, result_omitted: result.is_none(), result, ..DependencyDetails::default() }
     }
 }
 
@@ -209,7 +178,7 @@ mod tests {
         let dead: BatchResult = serde_json::from_str(r#"{"number":3,"state":"DEAD","error":"no stock"}"#).unwrap();
         assert!(dead.completed_value::<Option<u32>>().unwrap_err().to_string().ends_with("not completed: no stock"));
         for json in [r#"{"resultOmitted":true}"#, r#"{"state":"DEAD"}"#] {
-            assert!(serde_json::from_str::<DependencyDetails>(json).unwrap().value::<Option<u32>>().is_err());
+            assert!(serde_json::from_str::<Dependency>(json).unwrap().value::<Option<u32>>().is_err());
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::batch_state::Batch;
 use crate::client::Client;
 use crate::error::Error;
 use crate::repeat::Repeat;
@@ -233,40 +234,10 @@ impl NewBatch {
     }
 }
 
-/// The counts of a batch. [`BatchDetails`](crate::BatchDetails) has its state and its name too.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Batch {
-    /// The id.
-    pub batch_id: String,
-    /// Whether no tasks can be added.
-    pub sealed: bool,
-    /// Whether it was cancelled.
-    pub cancelled: bool,
-    /// The number of tasks by state.
-    pub counts: BatchCounts,
-}
-
-/// The number of tasks of a batch by state, without callback tasks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-pub struct BatchCounts {
-    /// Tasks that wait for others, or for room in their queues.
-    pub waiting: u64,
-    /// Tasks that have started and have not ended.
-    pub active: u64,
-    /// Completed tasks.
-    pub completed: u64,
-    /// Failed tasks.
-    pub failed: u64,
-    /// Dead letters.
-    pub dead: u64,
-    /// Cancelled tasks.
-    pub cancelled: u64,
-}
-
 /// The state of a task in a batch.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct BatchTaskState {
     /// The name. May be empty.
     #[serde(default)]
@@ -362,6 +333,14 @@ impl Client {
     /// See [`Error`]. `batch_not_found` if it does not exist.
     pub async fn batch(&self, id: &str) -> Result<Batch, Error> {
         self.ask(&self.get(&batch_path(id, ""))?).await
+    }
+
+    /// The same as [`Client::batch`].
+    ///
+    /// # Errors
+    /// See [`Error`]. `batch_not_found` if it does not exist.
+    pub async fn batch_details(&self, id: &str) -> Result<Batch, Error> {
+        self.batch(id).await
     }
 
     /// Seals a batch: no more tasks can be added, so that it can end.

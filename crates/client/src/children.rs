@@ -6,7 +6,8 @@ use api::value::canonical;
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
 
-use crate::batches::{Batch, BatchTask, NewBatch, in_parts, traced};
+use crate::batch_state::Batch;
+use crate::batches::{BatchTask, NewBatch, in_parts, traced};
 use crate::client::Client;
 use crate::connection::Answer;
 use crate::error::Error;

@@ -107,6 +107,7 @@ impl std::error::Error for Error {}
 /// The body of an error response. Codes unknown to this version are kept as received.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
 pub struct Problem {
     /// The HTTP status.
     pub status: u16,

@@ -30,7 +30,7 @@ impl TaskFilter {
         self.and("state", format!("{state:?}").to_uppercase())
     }
 
-    /// Only tasks that [wait in their batch](crate::TaskDetails::waiting), as a further [`state`](TaskFilter::state).
+    /// Only tasks that [wait in their batch](crate::Task::waiting), as a further [`state`](TaskFilter::state).
     /// Lists have them only with this condition, and bulk operations refuse it.
     pub fn waiting(self) -> TaskFilter {
         self.and("state", "WAITING")

@@ -5,7 +5,7 @@
 //! | create one task or a batch | [`Client::create`], [`Client::create_all`] |
 //! | create a stream of tasks in the background | [`Client::producer`] |
 //! | process tasks | [`Client::worker`] |
-//! | wait for the result of a task | [`Client::finished`], [`Client::ended`] |
+//! | wait for the result of a task | [`Client::finished`] |
 //! | find tasks and dead letters, and change many | [`Client::tasks`], [`Client::dead_letters`], [`Bulk`] |
 //! | log in a handler, and read the logs of a task | [`Job::log`], [`Client::logs`] |
 //! | limit a queue, or change its retries | [`Client::set_queue_policy`] |
@@ -40,9 +40,10 @@
 //! further feature has a module with its types and its methods of [`Client`].
 
 mod artifact;
-mod batch_details;
 mod batch_lists;
+mod batch_repair;
 mod batch_results;
+mod batch_state;
 mod batches;
 mod builder;
 mod bulk;
@@ -50,7 +51,6 @@ mod children;
 mod client;
 mod connection;
 mod credentials;
-mod details;
 mod error;
 mod error_detail;
 mod events;
@@ -86,16 +86,16 @@ mod worker;
 pub use api::Code;
 pub use api::v1::{TenantLimits as TenantPolicy, TenantQuota, Topic as VersionedPolicy, TopicBackoff, TopicLease, TopicLimits as QueueLimits, TopicPolicy as QueuePolicy, TopicRetention};
 pub use artifact::{Artifact, NewArtifact};
-pub use batch_details::{BatchCallback, BatchDetails, BatchHold, BatchState, NameOrNumber};
+pub use batch_repair::NameOrNumber;
+pub use batch_state::{Batch, BatchCallback, BatchCounts, BatchHold, BatchState};
 pub use batch_lists::{BatchFilter, BatchMember};
-pub use batch_results::{BatchResult, DependencyDetails, ResultsOf};
-pub use batches::{Batch, BatchCounts, BatchTask, BatchTaskState, IfFailed, NewBatch, OnRedrive, WhenFull};
+pub use batch_results::{BatchResult, ResultsOf};
+pub use batches::{BatchTask, BatchTaskState, IfFailed, NewBatch, OnRedrive, WhenFull};
 pub use builder::Builder;
 pub use bulk::{Bulk, Operation, OperationHold, OperationState};
 pub use children::Children;
 pub use client::Client;
 pub use connection::{Answer, Pieces, Upload};
-pub use details::{Ended, TaskDetails, Waiting};
 pub use error::{Error, Problem};
 pub use events::{Event, EventFilter, Events};
 pub use filter::TaskFilter;
@@ -112,7 +112,7 @@ pub use request::{AnyRequest, path_segment};
 pub use routes::leases::Claim;
 pub use routes::tasks::{SavedState, TaskEdit};
 pub use schedules::{Declared, Missed, NewSchedule, Run, Schedule};
-pub use task::{Created, Dependency, Finished, IdempotencyMode, NewTask, ResultRecord, State, Task};
+pub use task::{Created, Dependency, Finished, IdempotencyMode, NewTask, ResultRecord, State, Task, Waiting};
 /// The certificate authorities that a client trusts and the client certificate, both in PEM.
 pub use tls::ClientTls;
 pub use topics::QuotaUsage;

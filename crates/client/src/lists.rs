@@ -5,13 +5,12 @@ use std::time::SystemTime;
 use serde::{Deserialize, Deserializer};
 
 use crate::client::Client;
-use crate::details::TaskDetails;
 use crate::error::Error;
 use crate::filter::TaskFilter;
 use crate::page::{Page, Paging};
 use crate::processes::WorkerProcess;
 use crate::request::path_segment;
-use crate::task::{State, maybe_time, time};
+use crate::task::{State, Task, maybe_time, time};
 
 /// The largest number of groups that a server returns.
 const GROUPS_MAX: u32 = 200;
@@ -143,7 +142,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn tasks(&self, filter: &TaskFilter, paging: &Paging) -> Result<Page<TaskDetails>, Error> {
+    pub async fn tasks(&self, filter: &TaskFilter, paging: &Paging) -> Result<Page<Task>, Error> {
         self.task_page("/v1/codeq/tasks", filter, paging).await
     }
 
@@ -151,7 +150,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn dead_letters(&self, filter: &TaskFilter, paging: &Paging) -> Result<Page<TaskDetails>, Error> {
+    pub async fn dead_letters(&self, filter: &TaskFilter, paging: &Paging) -> Result<Page<Task>, Error> {
         self.task_page("/v1/codeq/dlq", filter, paging).await
     }
 
@@ -181,7 +180,7 @@ impl Client {
         self.page("/v1/codeq/workers", "workers", &[], paging).await
     }
 
-    async fn task_page(&self, path: &str, filter: &TaskFilter, paging: &Paging) -> Result<Page<TaskDetails>, Error> {
+    async fn task_page(&self, path: &str, filter: &TaskFilter, paging: &Paging) -> Result<Page<Task>, Error> {
         let mut parameters = parameters_of(filter, paging)?;
         parameters.extend(filter.has_contents.then(|| ("include", "payload,result".into())));
         self.page(path, "tasks", &parameters, paging).await

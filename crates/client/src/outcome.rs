@@ -188,6 +188,7 @@ fn settled<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Settled, D::Err
 /// The answer to a lease extension.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Extended {
     /// The remaining length of the lease, in milliseconds, counted from the time at which the request was sent.
     pub lease_ms: u64,

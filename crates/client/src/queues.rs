@@ -16,6 +16,7 @@ use crate::task::{maybe_time, seconds};
 /// The number of tasks of a queue, by state.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct QueueCounts {
     /// The name of the queue.
     pub command: String,

@@ -123,6 +123,7 @@ impl NewSchedule {
 /// A schedule as the server returns it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Schedule {
     /// The name.
     pub name: String,
@@ -152,6 +153,7 @@ pub struct Schedule {
 /// A run of a schedule.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Run {
     /// The time.
     #[serde(deserialize_with = "time")]

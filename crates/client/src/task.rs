@@ -10,6 +10,7 @@ use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::artifact::Artifact;
 use crate::error::Error;
 use crate::json;
 
@@ -277,6 +278,7 @@ pub(crate) fn rfc3339(time: SystemTime) -> String {
 
 /// The result of creating a task.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Created {
     /// The task in its current state.
     pub task: Task,
@@ -302,7 +304,7 @@ pub enum State {
     Dead,
     /// Cancelled.
     Cancelled,
-    /// A state unknown to this version, or that of a task that [waits in its batch](crate::TaskDetails::waiting).
+    /// A state unknown to this version, or that of a task that [waits in its batch](crate::Task::waiting).
     #[default]
     #[serde(other)]
     Other,
@@ -315,9 +317,10 @@ impl State {
     }
 }
 
-/// A task as the server returns it.
+/// A task as the server returns it. Texts that it lacks are empty.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Task {
     /// The task id.
     pub id: String,
@@ -398,20 +401,85 @@ pub struct Task {
     /// The remark of that worker. May be empty.
     #[serde(default)]
     pub progress_text: String,
+    /// The type of [`Task::error`] or [`Task::last_error`].
+    #[serde(default)]
+    pub error_type: String,
+    /// The stack of that error. Lists may omit it.
+    #[serde(default)]
+    pub error_stack: String,
+    /// The ordering key.
+    #[serde(default)]
+    pub ordering_key: String,
+    /// The fairness key.
+    #[serde(default)]
+    pub fairness_key: String,
+    /// The URL that receives the result.
+    #[serde(default)]
+    pub webhook: String,
+    /// The maximum duration of an attempt, in seconds.
+    #[serde(default)]
+    pub attempt_timeout_seconds: Option<f64>,
+    /// The result. Only in lists with [`TaskFilter::with_contents`](crate::TaskFilter::with_contents).
+    #[serde(default)]
+    pub result: Option<Box<RawValue>>,
+    /// What its attempts have saved for later ones, by name. Not in lists.
+    #[serde(default)]
+    pub saved_state: BTreeMap<String, Box<RawValue>>,
+    /// The process that holds the lease. The answer to a claim may omit it.
+    #[serde(default)]
+    pub instance: String,
+    /// Whether [`Client::logs`](crate::Client::logs) has a log of the task. The answer to a claim may omit it.
+    #[serde(default)]
+    pub has_logs: bool,
+    /// Whether the token may not read the payload, the result, the saved state and the logs.
+    #[serde(default)]
+    pub redacted: bool,
+    /// The task that has added this one to its batch. The answer to a claim may omit it.
+    #[serde(default)]
+    pub parent_task_id: String,
+    /// What it waits for in its batch. Its state is then [`State::Other`], and its id is a reference: the id of the
+    /// batch, a dot and its number. The calls that read a task or wait for its result accept a reference.
+    #[serde(default)]
+    pub waiting: Option<Box<Waiting>>,
 }
 
-/// An ended task on which another one depends.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
+/// What a task waits for in its batch. Texts that it lacks are empty.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Waiting {
+    /// The name of the task in its batch.
+    pub name: String,
+    /// The limit at which it waits for room: `maxPending`, `maxTasks` or `maxBytes`.
+    pub limit: String,
+    /// The references of the tasks on which it depends, including those that have ended.
+    pub depends_on: Vec<String>,
+    /// Whether it depends on all other tasks.
+    pub depends_on_all: bool,
+}
+
+/// An ended task on which another one depends. Texts that it lacks are empty.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
 pub struct Dependency {
     /// Its name in the batch.
     pub name: String,
     /// Its id.
     pub task_id: String,
-    /// Its result. `None` if it is too large or the task has not completed; see
-    /// [`Job::dependencies`](crate::Job::dependencies).
-    #[serde(default)]
+    /// The state in which it has ended, unless it has completed.
+    pub state: Option<State>,
+    /// Its result. Prefer [`value`](Dependency::value).
     pub result: Option<Box<RawValue>>,
+    /// Whether its result is not included, for example because of its size. See
+    /// [`Client::batch_results`](crate::Client::batch_results).
+    pub result_omitted: bool,
+    /// Its error, unless it has completed.
+    pub error: String,
+    /// Whether the batch continues without it.
+    pub skipped: bool,
+    /// The child batch whose failure has started the callback task `died`.
+    pub child_batch_id: String,
 }
 
 impl Task {
@@ -427,6 +495,7 @@ impl Task {
 /// The result of a task.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct ResultRecord {
     /// `COMPLETED` or `FAILED`.
     pub status: String,
@@ -439,6 +508,15 @@ pub struct ResultRecord {
     /// The attempt that ended the task. 0 if no attempt did.
     #[serde(default)]
     pub attempt: u32,
+    /// The type of the error. May be empty.
+    #[serde(default)]
+    pub error_type: String,
+    /// The stack of the error. May be empty.
+    #[serde(default)]
+    pub error_stack: String,
+    /// The files of the result.
+    #[serde(default)]
+    pub artifacts: Vec<Artifact>,
 }
 
 impl ResultRecord {
@@ -482,6 +560,7 @@ pub(crate) fn value_of<T: DeserializeOwned>(result: Option<&RawValue>) -> Result
 
 /// A task that has ended, with its result.
 #[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
 pub struct Finished {
     /// The task.
     pub task: Task,

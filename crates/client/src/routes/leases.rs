@@ -145,7 +145,7 @@ impl Client {
     }
 
     /// Saves a value under `name` for later attempts of the task `id`. They find it in
-    /// [`TaskDetails::saved_state`](crate::TaskDetails::saved_state).
+    /// [`Task::saved_state`](crate::Task::saved_state).
     ///
     /// # Errors
     /// See [`Error`]. `state_too_large` beyond 64 KiB for the task, `lease_lost` or `not_in_progress` if the lease has

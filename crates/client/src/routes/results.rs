@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use api::Code;
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::{Client, LAST_ATTEMPT_MIN};
-use crate::details::Ended;
 use crate::error::Error;
 use crate::key::jitter;
 use crate::repeat::repetition_pause;
@@ -26,15 +24,20 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `task_not_found` if the task does not exist.
     pub async fn finished(&self, id: &str, wait: Duration) -> Result<Option<Finished>, Error> {
-        self.result(id, wait).await
+        let path = format!("/v1/codeq/tasks/{}/result", path_segment(id));
+        if wait.is_zero() {
+            return optional(self.ask(&self.get(&path)?).await, Code::ResultNotFound);
+        }
+        let answered = timeout(wait.saturating_add(LAST_ATTEMPT_MIN), self.await_result(&path, wait)).await;
+        answered.inspect_err(|_| self.shared.servers.current().on_silence()).unwrap_or(Ok(None))
     }
 
-    /// Like [`Client::finished`], but also returns the type and the stack of the error, and the artifacts.
+    /// The same as [`Client::finished`].
     ///
     /// # Errors
     /// See [`Error`]. `task_not_found` if the task does not exist.
-    pub async fn ended(&self, id: &str, wait: Duration) -> Result<Option<Ended>, Error> {
-        self.result(id, wait).await
+    pub async fn ended(&self, id: &str, wait: Duration) -> Result<Option<Finished>, Error> {
+        self.finished(id, wait).await
     }
 
     /// Downloads a file of the result of the task `id`. If the server keeps files in a directory, the endpoints of the
@@ -47,16 +50,7 @@ impl Client {
         self.call(&call).await.outcome.map(|answer| answer.body)
     }
 
-    async fn result<T: DeserializeOwned>(&self, id: &str, wait: Duration) -> Result<Option<T>, Error> {
-        let path = format!("/v1/codeq/tasks/{}/result", path_segment(id));
-        if wait.is_zero() {
-            return optional(self.ask(&self.get(&path)?).await, Code::ResultNotFound);
-        }
-        let answered = timeout(wait.saturating_add(LAST_ATTEMPT_MIN), self.await_result(&path, wait)).await;
-        answered.inspect_err(|_| self.shared.servers.current().on_silence()).unwrap_or(Ok(None))
-    }
-
-    async fn await_result<T: DeserializeOwned>(&self, path: &str, wait: Duration) -> Result<Option<T>, Error> {
+    async fn await_result(&self, path: &str, wait: Duration) -> Result<Option<Finished>, Error> {
         let begun = Instant::now();
         let left = || wait.saturating_sub(begun.elapsed());
         let mut tries: u32 = 0;

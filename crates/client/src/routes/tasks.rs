@@ -9,7 +9,6 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::client::Client;
-use crate::details::TaskDetails;
 use crate::error::Error;
 use crate::json;
 use crate::repeat::Repeat;
@@ -113,12 +112,12 @@ impl Client {
         optional(self.ask(&call).await, Code::TaskNotFound)
     }
 
-    /// Like [`Client::task`], but also returns the type and the stack of the error, and all options.
+    /// The same as [`Client::task`].
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn task_details(&self, id: &str) -> Result<Option<TaskDetails>, Error> {
-        optional(self.ask(&self.get(&format!("/v1/codeq/tasks/{}", path_segment(id)))?).await, Code::TaskNotFound)
+    pub async fn task_details(&self, id: &str) -> Result<Option<Task>, Error> {
+        self.task(id).await
     }
 
     /// Cancels a task. Without `force`, the worker of a leased task is asked to stop. With `force`, the worker loses
@@ -166,7 +165,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`]. The server refuses a task in another state.
-    pub async fn edit(&self, id: &str, edit: &TaskEdit) -> Result<TaskDetails, Error> {
+    pub async fn edit(&self, id: &str, edit: &TaskEdit) -> Result<Task, Error> {
         let path = format!("/v1/codeq/tasks/{}?redirect=false", path_segment(id));
         self.ask(&self.prepare(Method::PATCH, &path, body(edit), Repeat::Always)?).await
     }

@@ -1,5 +1,6 @@
 //! The stream of a producer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -188,7 +189,7 @@ impl NewTask {
     fn created(self, receipt: CreateAck, tenant: &str) -> Task {
         let CreateAck { id, created_at_ms, run_at_ms, max_attempts, .. } = receipt;
         let time = |ms| UNIX_EPOCH + Duration::from_millis(ms);
-        let extra = self.extra();
+        let extra = self.extra.map(|extra| *extra).unwrap_or_default();
         let expires_at_ms = match &extra.expires_at {
             Some(text) => api::time::parse(text),
             None => extra.expires_in_seconds.map(|seconds| created_at_ms + ms(seconds)),
@@ -219,9 +220,22 @@ impl NewTask {
             lease_token: String::new(),
             lease_ms: 0,
             expires_at: expires_at_ms.map(time),
-            labels: self.extra.map(|extra| extra.labels).unwrap_or_default(),
+            labels: extra.labels,
             progress: None,
             progress_text: String::new(),
+            error_type: String::new(),
+            error_stack: String::new(),
+            ordering_key: extra.ordering_key.unwrap_or_default(),
+            fairness_key: extra.fairness_key.unwrap_or_default(),
+            webhook: self.webhook.unwrap_or_default(),
+            attempt_timeout_seconds: extra.attempt_timeout_seconds,
+            result: None,
+            saved_state: BTreeMap::new(),
+            instance: String::new(),
+            has_logs: false,
+            redacted: false,
+            parent_task_id: String::new(),
+            waiting: None,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The stream of a worker.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -237,6 +238,22 @@ fn task(task: &wire::Task<'_>) -> Box<Task> {
         labels: task.labels.iter().map(|label| (label.name.into(), label.value.into())).collect(),
         progress: task.progress.and_then(|percent| u8::try_from(percent).ok()),
         progress_text: task.progress_text.into(),
+        error_type: task.error_type.into(),
+        error_stack: task.error_stack.into(),
+        ordering_key: task.ordering_key.into(),
+        fairness_key: task.fairness_key.into(),
+        webhook: task.webhook.into(),
+        attempt_timeout_seconds: (task.attempt_timeout_ms > 0).then(|| task.attempt_timeout_ms as f64 / 1000.0),
+        result: None,
+        saved_state: match task.saved_state_json {
+            [] => BTreeMap::new(),
+            json => serde_json::from_slice(json).unwrap_or_default(),
+        },
+        instance: String::new(),
+        has_logs: false,
+        redacted: false,
+        parent_task_id: String::new(),
+        waiting: None,
     })
 }
 

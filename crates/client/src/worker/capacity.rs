@@ -90,8 +90,7 @@ pub(super) fn log_release(job: &Job, error: &str) {
 /// The words before the id in a [`mark`].
 const MARK_START: &str = "no capacity for task ";
 
-/// The text identifies the error, because [`Error`] cannot get another variant without breaking programs, and because
-/// handlers convert errors to text.
+/// The text identifies the error, because handlers convert errors to text.
 fn mark(id: &str) -> String {
     format!("{MARK_START}{id}: ")
 }

@@ -13,12 +13,11 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::artifact::NewArtifact;
-use crate::batch_results::DependencyDetails;
 use crate::client::Client;
 use crate::error::Error;
 use crate::lock::lock;
 use crate::outcome::Extended;
-use crate::task::{Task, rfc3339};
+use crate::task::{Dependency, Task, rfc3339};
 use crate::worker::lease::{Lease, LeaseState, is_lost};
 use crate::worker::log_buffer::LogBuffer;
 use crate::worker::stop::{Signal, Stop};
@@ -174,21 +173,12 @@ impl Job {
         log.added.notify_one();
     }
 
-    /// Returns the tasks on which this one depends, or for the callback task `died` the one that has failed. Reads the
-    /// task again if one has no result, to learn the cause.
+    /// Returns the tasks on which this one depends, or for the callback task `died` the one that has failed.
     ///
     /// # Errors
-    /// See [`Error`].
-    pub async fn dependencies(&self) -> Result<Vec<DependencyDetails>, Error> {
-        let mut all: Vec<_> = self.task().depends_on.iter().map(DependencyDetails::from).collect();
-        if all.iter().any(|one| one.result_omitted)
-            && let Some(task) = self.client().task_details(&self.task().id).await?
-        {
-            for (one, read) in all.iter_mut().zip(task.dependencies).filter(|(one, _)| one.result_omitted) {
-                *one = read;
-            }
-        }
-        Ok(all)
+    /// None: the claim has included them.
+    pub async fn dependencies(&self) -> Result<Vec<Dependency>, Error> {
+        Ok(self.task().depends_on.clone())
     }
 
     /// Adds a file to the result. The worker sends it if the task completes. The task fails if its files exceed the

@@ -5,7 +5,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::error::Error;
 use crate::lock::lock;
 use crate::worker::capacity;
 use crate::worker::failure::Failure;
@@ -35,7 +34,7 @@ impl Job {
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
         let (is_first, saved) =
-            self.with_saved(|saved| (saved.steps.insert(name.into()), saved.values.get(name).cloned())).await?;
+            self.with_saved(|saved| (saved.steps.insert(name.into()), saved.values.get(name).cloned()));
         if !is_first {
             return Err(Failure::permanent(format!("two steps of this attempt have the name {name:?}")));
         }
@@ -44,7 +43,7 @@ impl Job {
             None => self.run_step(name, work).await,
         };
         if value.is_err() {
-            self.with_saved(|saved| saved.steps.remove(name)).await?;
+            self.with_saved(|saved| saved.steps.remove(name));
         }
         parse(name, &value?)
     }
@@ -61,9 +60,9 @@ impl Job {
     /// Returns the value that this attempt or an earlier one has saved under `name`.
     ///
     /// # Errors
-    /// The state cannot be read. The failure is permanent if the value does not match `T`.
+    /// The value does not match `T`. This failure is permanent.
     pub async fn saved<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure> {
-        let value = self.with_saved(|saved| saved.values.get(name).cloned()).await?;
+        let value = self.with_saved(|saved| saved.values.get(name).cloned());
         value.map(|value| parse(name, &value)).transpose()
     }
 
@@ -76,11 +75,12 @@ impl Job {
     }
 
     async fn store(&self, name: &str, value: Box<RawValue>) -> Result<(), Failure> {
-        // A read that ended after the write could otherwise lack the value.
-        self.with_saved(|_| ()).await?;
         let call = self.client().save_call(&self.task().id, &self.task().lease_token, name, &value)?;
         match capacity::call(self, call).await {
-            Ok(_) => Ok(self.with_saved(|saved| drop(saved.values.insert(name.into(), value))).await?),
+            Ok(_) => {
+                self.with_saved(|saved| saved.values.insert(name.into(), value));
+                Ok(())
+            }
             Err(error) if error.is(Code::StateTooLarge) || error.is(Code::InvalidField) => {
                 Err(Failure::from(error).without_retry())
             }
@@ -88,15 +88,10 @@ impl Job {
         }
     }
 
-    /// Calls `act` with the saved state. The first call reads it from the server, because a `Task` cannot have it.
-    async fn with_saved<T>(&self, act: impl FnOnce(&mut Saved) -> T) -> Result<T, Error> {
-        let saved = &self.held().saved;
-        if lock(saved).is_none() {
-            let task = self.client().task_details(&self.task().id).await?;
-            let values = task.map(|task| task.saved_state).unwrap_or_default();
-            lock(saved).get_or_insert_with(|| Box::new(Saved { values, ..Saved::default() }));
-        }
-        Ok(act(lock(saved).get_or_insert_default()))
+    /// Calls `act` with the saved state, which begins as that of the claimed task.
+    fn with_saved<T>(&self, act: impl FnOnce(&mut Saved) -> T) -> T {
+        let claimed = || Box::new(Saved { values: self.task().saved_state.clone(), ..Saved::default() });
+        act(lock(&self.held().saved).get_or_insert_with(claimed))
     }
 }
 

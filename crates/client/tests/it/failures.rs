@@ -49,21 +49,31 @@ async fn errors_carry_type_and_stack() {
 
             let error = end("12x").await;
             assert_eq!(error.result.error, "bad order: invalid digit found in string");
-            assert_eq!(error.error_type, "it::failures::BadOrder");
-            assert!(error.error_stack.starts_with(&format!("bad order\n    at {}:", file!())), "{error:?}");
-            assert!(error.error_stack.contains("Caused by:\n    0: invalid digit found in string"), "{error:?}");
-            assert_eq!((&error.task.error_type, &error.task.error_stack), (&error.error_type, &error.error_stack));
+            assert_eq!(error.result.error_type, "it::failures::BadOrder");
+            assert!(error.result.error_stack.starts_with(&format!("bad order\n    at {}:", file!())), "{error:?}");
+            assert!(error.result.error_stack.contains("Caused by:\n    0: invalid digit found in string"), "{error:?}");
+            assert_eq!(
+                (&error.task.error_type, &error.task.error_stack),
+                (&error.result.error_type, &error.result.error_stack)
+            );
             let history = client.history(&error.task.id).await.unwrap();
-            assert_eq!(history.iter().filter(|entry| entry.error_type == error.error_type).count(), 2, "{history:?}");
+            assert_eq!(
+                history.iter().filter(|entry| entry.error_type == error.result.error_type).count(),
+                2,
+                "{history:?}"
+            );
 
             let panic = end("panic").await;
-            assert_eq!((&*panic.result.error, &*panic.error_type), ("the handler panicked: no toner", "panic"));
-            assert!(panic.error_stack.starts_with(&format!("panicked at {}:", file!())), "{panic:?}");
+            assert_eq!((&*panic.result.error, &*panic.result.error_type), ("the handler panicked: no toner", "panic"));
+            assert!(panic.result.error_stack.starts_with(&format!("panicked at {}:", file!())), "{panic:?}");
             let dead = client.dead_letters(&TaskFilter::new().ids([&panic.task.id]), &Paging::default()).await.unwrap();
             assert_eq!(dead.items[0].error_type, "panic");
 
             let text = end("text").await;
-            assert_eq!([&*text.result.error, &text.error_type, &text.error_stack], ["only a text", "", ""]);
+            assert_eq!(
+                [&*text.result.error, &text.result.error_type, &text.result.error_stack],
+                ["only a text", "", ""]
+            );
             assert_eq!(end("nan").await.result.error, "cannot serialize the result: JSON cannot hold the number NaN");
         };
         let worker =
@@ -88,7 +98,7 @@ async fn the_time_limit_is_reported() {
     let until = async {
         let ended = client.ended(&id, PATIENCE).await.unwrap().expect("it ends");
         assert_eq!(ended.result.error, "the attempt has reached its time limit: stopped");
-        assert_eq!(ended.error_type, "timeout");
+        assert_eq!(ended.result.error_type, "timeout");
     };
     let summary = client.worker().handle("print", wait).run(until).await.expect("it runs");
     assert_eq!((summary.failed, summary.lost), (1, 0));

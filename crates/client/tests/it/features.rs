@@ -160,7 +160,7 @@ async fn artifacts_arrive_as_they_were_attached() {
                 client.ended(&create(&client, "render", bytes).await, PATIENCE).await.unwrap().unwrap()
             };
             let ended = end(3).await;
-            let [page, video] = &*ended.artifacts else { panic!("{ended:?}") };
+            let [page, video] = &*ended.result.artifacts else { panic!("{ended:?}") };
             assert_eq!(
                 (&*page.content_type, page.size, &*video.url),
                 ("image/png", Some(3), "https://example.org/video")

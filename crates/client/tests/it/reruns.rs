@@ -6,7 +6,6 @@ use codeq_client::{
 };
 use codeq_testserver::TestServer;
 use harness::{PATIENCE, until};
-use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::worker::create;
@@ -67,11 +66,11 @@ async fn a_failed_task_is_rerun_and_then_skipped() {
             client.rerun_batch(&id, "a").await.unwrap();
         }
     }
-    assert_eq!(client.skip_in_batch(&id, 0_u32).await.unwrap().skipped, 1);
+    assert_eq!(client.skip_in_batch(&id, 0_u32).await.unwrap().counts.skipped, 1);
     let claimed = claim(&client, "last").await;
     let started = client.task_details(&last.id).await.unwrap().unwrap();
     assert_eq!(started.id, claimed.id);
-    assert!(started.dependencies[0].value::<Option<u32>>().unwrap_err().to_string().contains("skipped"));
+    assert!(started.depends_on[0].value::<Option<u32>>().unwrap_err().to_string().contains("skipped"));
     server.stop().await;
 }
 

@@ -55,20 +55,14 @@ async fn answers_have_the_names_of_the_openapi_document() {
     };
     check(fields::<sdk::Artifact>(), "Artifact", "");
     check(fields::<sdk::AttemptLog>(), "AttemptLog", "position");
-    check(
-        fields::<sdk::Batch>(),
-        "Batch",
-        "callbacks called childrenRefused createdAt finalTask finishedAt heldBy labels name parentId state updatedAt",
-    );
+    check(fields::<sdk::Batch>(), "Batch", "called");
     check(fields::<sdk::BatchCallback>(), "BatchCallbackState", "");
-    check(fields::<sdk::BatchCounts>(), "BatchCounts", "skipped");
-    check(fields::<sdk::BatchDetails>(), "Batch", "called cancelled sealed");
+    check(fields::<sdk::BatchCounts>(), "BatchCounts", "");
     check(fields::<sdk::BatchHold>(), "BatchHold", "");
     check(fields::<sdk::BatchMember>(), "BatchMember", "payload payloadOmitted");
     check(fields::<sdk::BatchResult>(), "BatchResult", "");
     check(fields::<sdk::DeadLetterGroup>(), "DeadGroup", "errorSummary tenantId");
-    check(fields::<sdk::Dependency>(), "Dependency", "childBatchId error resultOmitted skipped state");
-    check(fields::<sdk::DependencyDetails>(), "Dependency", "");
+    check(fields::<sdk::Dependency>(), "Dependency", "");
     check(fields::<sdk::ErrorVariant>(), "ErrorVariant", "");
     check(
         fields::<sdk::Event>(),
@@ -83,7 +77,7 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(fields::<sdk::PendingWebhook>(), "Callback", "endedAt webhookId");
     check(fields::<sdk::Problem>(), "Problem", "leader leaderId numbers operation retryAfterSeconds scope title type");
     check(fields::<sdk::QueueCounts>(), "Depths", "");
-    check(fields::<sdk::ResultRecord>(), "ResultRecord", "artifacts completedAt errorStack errorType taskId");
+    check(fields::<sdk::ResultRecord>(), "ResultRecord", "completedAt taskId");
     check(fields::<sdk::Run>(), "LastRun", "");
     check(
         fields::<sdk::Schedule>(),
@@ -93,10 +87,8 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(
         fields::<sdk::Task>(),
         "Task",
-        "attemptTimeoutSeconds deadLetterTopic errorStack errorSummary errorType fairnessKey hasLogs \
-         idempotencyMode instance lastKnownLocation leaseUntil orderingKey payloadBytes payloadEncoding \
-         payloadPreview redacted result resultKey retry savedState savedStateOmitted status traceState updatedAt \
-         parentTaskId waiting webhook",
+        "deadLetterTopic errorSummary idempotencyMode lastKnownLocation leaseUntil payloadBytes payloadEncoding \
+         payloadPreview resultKey retry savedStateOmitted status traceState updatedAt",
     );
     check(fields::<sdk::TaskLogs>(), "TaskLogs", "");
     check(fields::<sdk::Waiting>(), "Waiting", "");

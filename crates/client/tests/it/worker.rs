@@ -68,7 +68,7 @@ async fn what_handlers_say_is_what_tasks_show() {
     assert_eq!(summary, Summary { completed: 2, failed: 4, retried: 2, released: 1, lost: 0 });
     let mut shown = Vec::new();
     for id in &ids {
-        let Finished { task, result } = finished(&client, id).await;
+        let Finished { task, result, .. } = finished(&client, id).await;
         let text = result.result.map(|result| result.get().to_owned());
         shown.push((task.state, task.attempts, text.unwrap_or(result.error)));
     }
@@ -157,7 +157,7 @@ async fn a_handler_hears_that_its_lease_is_lost() {
     assert_eq!(tokio::time::timeout(PATIENCE, heard.recv()).await.unwrap(), Some(Stop::LeaseLost));
     let summary = tokio::time::timeout(PATIENCE, work).await.unwrap().unwrap().unwrap();
     assert_eq!((summary.completed, summary.lost), (1, 1));
-    let Finished { task, result } = finished(&client, &id).await;
+    let Finished { task, result, .. } = finished(&client, &id).await;
     assert_eq!((task.attempts, result.result.unwrap().get()), (2, r#"{"value":"by the second"}"#));
     server.stop().await;
 }
@@ -309,7 +309,7 @@ async fn a_result_that_is_too_large_ends_its_task() {
     let summary = tokio::time::timeout(PATIENCE, summary).await.unwrap().unwrap();
     assert_eq!(summary, Summary { completed: 6, failed: 2, ..Summary::default() });
     for id in &ids[1..3] {
-        let Finished { task, result } = finished(&client, id).await;
+        let Finished { task, result, .. } = finished(&client, id).await;
         assert_eq!((task.state, task.attempts), (State::Failed, 1));
         assert!(result.error.starts_with("result_too_large: "), "{}", result.error);
     }

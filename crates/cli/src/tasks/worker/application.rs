@@ -59,7 +59,7 @@ impl Application {
 
     /// Posts a task. The connection is closed if the worker has lost the task or is stopping.
     pub(super) async fn run(&self, payload: &RawValue, job: &Job) -> Result<Box<RawValue>, Failure> {
-        let posted = PostedTask::of(job.task(), payload, dependencies(job).await?);
+        let posted = PostedTask::of(job.task(), payload, dependencies(job));
         let body = Bytes::from(serde_json::to_vec(&posted)?);
         tokio::select! {
             outcome = async { outcome(self.post(job.task(), &body).await?, job).await } => outcome,

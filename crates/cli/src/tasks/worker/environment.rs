@@ -5,12 +5,10 @@ use std::io::{self, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use client::{DependencyDetails, Job};
+use client::Job;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tempfile::NamedTempFile;
-
-use crate::output;
 
 /// The environment of one attempt. Dropping it deletes its file.
 pub(super) struct TaskEnvironment {
@@ -40,9 +38,9 @@ pub(super) struct Dependency {
 }
 
 impl TaskEnvironment {
-    /// Fails if the task's dependencies cannot be read, or their file cannot be written.
-    pub(super) async fn of(job: &Job) -> Result<TaskEnvironment> {
-        let (task, dependencies) = (job.task(), dependencies(job).await?);
+    /// Fails if the file of the task's dependencies cannot be written.
+    pub(super) fn of(job: &Job) -> Result<TaskEnvironment> {
+        let (task, dependencies) = (job.task(), dependencies(job));
         // Results can be larger than a variable may be.
         let dependencies = (!dependencies.is_empty()).then(|| write(&dependencies)).transpose()?;
         // No program can be started with a zero byte in its environment.
@@ -79,17 +77,8 @@ pub(super) fn rfc3339(time: SystemTime) -> String {
     String::from_utf8_lossy(&api::time::format(u64::try_from(ms).unwrap_or(u64::MAX))).into_owned()
 }
 
-pub(super) async fn dependencies(job: &Job) -> Result<Vec<Dependency>, client::Error> {
-    let task = job.task();
-    let all: Vec<DependencyDetails> = match job.dependencies().await {
-        // Another attempt would be refused too.
-        Err(why @ client::Error::Refused(_)) => {
-            output::note(&format!("warning: task {}: cannot read the states of its dependencies: {why}", task.id));
-            task.depends_on.iter().map(DependencyDetails::from).collect()
-        }
-        read => read?,
-    };
-    let dependencies = all.into_iter().map(|one| Dependency {
+pub(super) fn dependencies(job: &Job) -> Vec<Dependency> {
+    let dependencies = job.task().depends_on.iter().cloned().map(|one| Dependency {
         name: one.name,
         task_id: one.task_id,
         state: one.state.map(|state| format!("{state:?}").to_uppercase()),
@@ -99,7 +88,7 @@ pub(super) async fn dependencies(job: &Job) -> Result<Vec<Dependency>, client::E
         skipped: one.skipped,
         child_batch_id: one.child_batch_id,
     });
-    Ok(dependencies.collect())
+    dependencies.collect()
 }
 
 fn write(dependencies: &[Dependency]) -> io::Result<NamedTempFile> {

@@ -77,7 +77,6 @@ impl Program {
     /// Runs the program for a task.
     pub(super) async fn run(&self, payload: &RawValue, job: &Job) -> Result<Box<RawValue>, Failure> {
         let environment = TaskEnvironment::of(job)
-            .await
             .map_err(|why| Failure::retry(format!("cannot pass on the results of the task's dependencies: {why}")))?;
         let Some(mut child) = self.start(&environment).await else { return Err(Failure::release()) };
         let mut group = Group::watch(&self.guard, child.id());
