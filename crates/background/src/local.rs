@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{AuthSettings, KeyFetcher};
-use cluster::{AlarmKind, ProgramAlarm};
+use cluster::AlarmKind;
 use config::reload::Reload;
 use observe::charts::ChartWriter;
 use observe::live::Sampler;
@@ -96,7 +96,7 @@ impl Duty for OutputWatch {
                 );
                 self.logged += dropped;
             }
-            self.node.set_program_alarm(ProgramAlarm::OutputBlocked, text);
+            self.node.set_alarm(AlarmKind::OutputBlocked, text);
         }
     }
 }

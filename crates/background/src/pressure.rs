@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use base::ShardId;
-use cluster::{Freshness, ProgramAlarm};
+use cluster::{AlarmKind, Freshness};
 use observe::metrics::Metrics;
 use queue::FINE_SLICES_MAX;
 use queue::admission::ShardUsage;
@@ -135,10 +135,10 @@ impl PressureWatch {
                 let detail = rejected(&rejection, LegacyErrorText::Tasks, None).detail;
                 let limit = detail.split(';').next().unwrap_or_default();
                 let text = format!("shard {shard} refuses new work: {limit}; see `codeq usage --tenant '*'`");
-                self.shards.node().set_program_alarm(ProgramAlarm::LimitReached, Some(text));
+                self.shards.node().set_alarm(AlarmKind::LimitReached, Some(text));
             }
         } else if self.at_limit.is_none() {
-            self.shards.node().set_program_alarm(ProgramAlarm::LimitReached, None);
+            self.shards.node().set_alarm(AlarmKind::LimitReached, None);
         }
     }
 }

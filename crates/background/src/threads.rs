@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use auth::rate_limits::RateLimits;
-use cluster::ProgramAlarm;
+use cluster::AlarmKind;
 use config::reload::Reload;
 use observe::charts::ChartWriter;
 use observe::live::Sampler;
@@ -105,7 +105,7 @@ impl Background {
             Some(Runner::new("codeq-charts").with(chart_writer)),
         ];
         let node = node.clone();
-        let failures = Failures::new(move |text| node.set_program_alarm(ProgramAlarm::DutyFailed, text));
+        let failures = Failures::new(move |text| node.set_alarm(AlarmKind::DutyFailed, text));
         Ok(Background { _of_node: start_all(of_node, &failures)?, of_leader: start_all(of_leader, &failures)? })
     }
 

@@ -17,7 +17,7 @@ use crate::driver::inbox::Control;
 use crate::events::collect::collect;
 use crate::events::cursor::Cursor;
 use crate::events::{Draft, Event, Level, timeline};
-use crate::health::alarms::{Alarm, AlarmKind, ProgramAlarm};
+use crate::health::alarms::AlarmKind;
 use crate::health::disk::{steps_back, who_lacks_room};
 use crate::health::exchange::announce;
 use crate::health::memory::{Memory, check_memory};
@@ -25,7 +25,7 @@ use crate::health::overdraft::Overdraft;
 use crate::health::report::TURN_MAX;
 use crate::http::view::{About, Inspection};
 use crate::membership::discovery::Discovery;
-use crate::metrics::counters::{Counters, DamageCounters};
+use crate::metrics::counters::Counters;
 use crate::peer::connection::introduce;
 use crate::requests::replies::{Lane, LaneId, ReplyQueue};
 use crate::state::State;
@@ -112,12 +112,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// Raises an alarm of this node, or clears it.
     pub fn set_alarm(&self, kind: AlarmKind, text: Option<String>) {
-        self.state.health.alarms.set(kind, text, self.state.clock.now().mono, &self.state.events);
-    }
-
-    /// Raises an alarm about the program that runs this node, or clears it.
-    pub fn set_program_alarm(&self, alarm: ProgramAlarm, text: Option<String>) {
-        announce(&self.state, Alarm::Program(alarm), text);
+        announce(&self.state, kind, text);
     }
 
     /// The wall time on which a majority of the voters agrees. It is this node's unless that differs by more than a
@@ -248,21 +243,13 @@ impl<S: StateMachine> Handle<S> {
         let contested = self.state.published.shards_contested.lock().clone();
         let uncontested = shards.iter().filter(|shard| !contested.contains(&shard.shard));
         let confirmed = uncontested.filter_map(|shard| Some((shard.shard, now - shard.confirmed?))).collect();
-        let mut members = self.members();
         // Before the reports, so that a report which arrives in between is not missed.
         let links = self.state.peers.links.all();
-        members.observed.unreported =
-            links.iter().filter(|link| link.version().is_none()).map(|link| link.id).collect();
-        members.observed.shards_behind.clone_from(&self.state.published.shards_behind.lock());
-        members.observed.followers_behind.clone_from(&self.state.published.followers_behind.lock());
-        members.observed.is_bloated = self.state.is_bloated();
-        for (id, diagnosis) in
-            self.state.health.diagnoses().into_iter().chain([(self.state.me, self.state.diagnosis())])
-        {
-            let alarms = diagnosis.alarms.into_iter().map(|(alarm, text, age)| (alarm.name(), text, age));
-            members.observed.alarms.insert(id, alarms.collect());
-            members.observed.findings.insert(id, diagnosis.findings);
-        }
+        let unreported = links.iter().filter(|link| link.version().is_none()).map(|link| link.id).collect();
+        let shards_behind = self.state.published.shards_behind.lock().clone();
+        let followers_behind = self.state.published.followers_behind.lock().clone();
+        let refused_snapshot = *self.state.health.refused_snapshot.lock();
+        let (members, is_bloated) = (self.members(), self.state.is_bloated());
         Inspection {
             id: self.state.me,
             name: self.identity.node.clone(),
@@ -273,6 +260,7 @@ impl<S: StateMachine> Handle<S> {
             shards,
             progress,
             members,
+unreported, shards_behind, followers_behind, refused_snapshot, is_bloated,
             reports: self.state.reports(),
             report_interval: self.state.peers.config.health_interval,
             zone: self.state.peers.config.zone.clone(),
@@ -352,11 +340,6 @@ impl<S: StateMachine> Handle<S> {
     /// Counts since the start.
     pub fn counters(&self) -> &Counters {
         &self.state.counters
-    }
-
-    /// The counters of the search for damaged data.
-    pub fn damage_counters(&self) -> &DamageCounters {
-        &self.state.checkpoints.damage_counters
     }
 
     /// Requests that wait for the loop.

@@ -72,12 +72,12 @@ pub use config::{Data, Durability, Hooks, NodeConfig, PeerConfig, Room, StartOpt
 pub use errors::{NodeError, StartError};
 pub use events::counts::ElectionCounts;
 pub use handle::Handle;
-pub use health::alarms::{AlarmKind, ProgramAlarm, alarm_names};
+pub use health::alarms::AlarmKind;
 pub use health::overdraft::Overdraft;
 pub use health::report::{Measured, Missing, NOTES_BYTES_MAX, Report};
 pub use http::view;
 pub use membership::tokens::{Grant, JoinSecret, Meeting, TOKEN_TTL, TOKEN_TTL_MAX};
-pub use metrics::counters::{Counters, DamageCounters};
+pub use metrics::counters::Counters;
 pub use metrics::histogram::Histogram;
 pub use offline::{recovery, salvage};
 pub use replica::tokens::JoinToken;
@@ -85,7 +85,7 @@ pub use replica::{
     Cause, Configuration, Election, Elections, Fault, Freshness, Member, MemberChange, Members, Operations, Progress,
     Reason, Reply, Role, ShardStatus, Status, Unavailable,
 };
-pub use replica::{forming, observations};
+pub use replica::forming;
 pub use requests::replies::{Lane, LaneId};
 pub use simple::{Simple, SimpleMachine};
 pub use start::builder::Builder;

@@ -153,7 +153,7 @@ impl Metrics {
         one(&mut out, &families::GRPC_STREAMS, grpc_streams as f64);
         let alarms = node.inspect().alarms();
         head(&mut out, &families::ALARMS);
-        for name in cluster::alarm_names() {
+        for name in cluster::AlarmKind::ALL.iter().map(|kind| kind.name()) {
             let raised = alarms.iter().filter(|alarm| alarm.kind == name).count();
             line(&mut out, &families::ALARMS, &[name], raised as f64);
         }
@@ -352,11 +352,10 @@ fn render_node(out: &mut String, node: &Handle<QueueMachine>, waiting: usize) {
     }
     let seconds = |micros: u64| micros as f64 / 1e6;
     histogram(out, &families::CHECKPOINT, &counters.checkpoint_time, &seconds);
-    let damage = node.damage_counters();
-    one(out, &families::SCRUBBED, read(&damage.scrubbed_bytes));
-    one(out, &families::SCRUB_PASSES, read(&damage.scrub_passes));
-    one(out, &families::DAMAGE_FOUND, read(&damage.damage_found));
-    one(out, &families::REBUILDS, read(&damage.rebuilds));
+    one(out, &families::SCRUBBED, read(&counters.scrubbed_bytes));
+    one(out, &families::SCRUB_PASSES, read(&counters.scrub_passes));
+    one(out, &families::DAMAGE_FOUND, read(&counters.damage_found));
+    one(out, &families::REBUILDS, read(&counters.rebuilds));
     let count = |count: u64| count as f64;
     histogram(out, &families::COMMIT, &counters.commit_time, &seconds);
     histogram(out, &families::APPLY, &counters.apply_time, &seconds);

@@ -7,7 +7,7 @@ use base::codec::Malformed;
 use base::machine::{ShardInfo, StateMachine};
 use base::rows::{IndexRange, Row, RowLookup, RowSource, RowVisitor, TableId, Unreadable};
 
-use crate::health::alarms::{Alarm, Alarms};
+use crate::health::alarms::{AlarmKind, Alarms};
 
 /// Loads the state in `rows` as far as memory allows, and drops it.
 ///
@@ -38,7 +38,7 @@ impl RowSource for WhileMemoryLasts<'_> {
         visit: &mut dyn FnMut(u32, i64, Row<'_>) -> Result<(), Malformed>,
     ) -> Result<(), Unreadable> {
         self.rows.for_each(table, &mut |slice, key, row| {
-            self.has_stopped |= self.alarms.is_raised(Alarm::MemoryLow);
+            self.has_stopped |= self.alarms.is_raised(AlarmKind::MemoryLow);
             if self.has_stopped { Err(Malformed) } else { visit(slice, key, row) }
         })
     }
@@ -58,7 +58,7 @@ const HAS_LOOKUP: &str = "the wrapper offers a lookup only if its rows have one"
 
 impl RowLookup for WhileMemoryLasts<'_> {
     fn get(&mut self, table: TableId, slice: u32, key: i64) -> Result<Option<Row<'_>>, Unreadable> {
-        self.has_stopped |= self.alarms.is_raised(Alarm::MemoryLow);
+        self.has_stopped |= self.alarms.is_raised(AlarmKind::MemoryLow);
         if self.has_stopped {
             return Err(Unreadable("memory is low".into()));
         }
@@ -67,7 +67,7 @@ impl RowLookup for WhileMemoryLasts<'_> {
 
     fn walk(&mut self, range: &IndexRange<'_>, visit: &mut RowVisitor<'_>) -> Result<(), Unreadable> {
         self.rows.lookup_for(&[range.table]).expect(HAS_LOOKUP).walk(range, &mut |order, key, row| {
-            self.has_stopped |= self.alarms.is_raised(Alarm::MemoryLow);
+            self.has_stopped |= self.alarms.is_raised(AlarmKind::MemoryLow);
             if self.has_stopped { Err(Malformed) } else { visit(order, key, row) }
         })
     }

@@ -68,7 +68,7 @@ impl<S: StateMachine> Scrubber<S> {
         for (shard, checkpoint) in checkpoints.iter() {
             self.verify(*shard, &**checkpoint)?;
         }
-        self.state.checkpoints.damage_counters.scrub_passes.fetch_add(1, Ordering::Relaxed);
+        self.state.counters.scrub_passes.fetch_add(1, Ordering::Relaxed);
         let passed = Draft::new(Level::Debug, "storage.scrubbed", "the scrub has read all checkpoints");
         self.state.events.emit(passed.with("durationMs", begun.elapsed().as_millis() as u64).unkept());
         while interval.saturating_sub(begun.elapsed()) > RECHECK {
@@ -90,7 +90,7 @@ impl<S: StateMachine> Scrubber<S> {
             let step_begun = Instant::now();
             let step = checkpoint.scrub(cursor);
             let bytes = step.as_ref().map_or(0, |step| step.bytes);
-            self.state.checkpoints.damage_counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.state.counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
             // No client waits for these reads, so their failure does not stop the node.
             if let Err(error) = &step
                 && !self.state.checkpoints.damage.note(error)

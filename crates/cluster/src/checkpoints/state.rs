@@ -11,7 +11,6 @@ use storage::checkpoint::Snapshots;
 use crate::checkpoints::damage::Damage;
 use crate::checkpoints::rows::Rows;
 use crate::checkpoints::scans::Visibility;
-use crate::metrics::counters::DamageCounters;
 
 pub(crate) struct CheckpointState {
     /// The source of copies, for backups and for other members.
@@ -20,7 +19,6 @@ pub(crate) struct CheckpointState {
     pub(crate) rows: Mutex<Option<Rows>>,
     pub(crate) visibility: Visibility,
     pub(crate) damage: Arc<Damage>,
-    pub(crate) damage_counters: DamageCounters,
     /// Time between the starts of two passes of the scrub. 0 disables it.
     pub(crate) scrub_interval: Millis,
 }
@@ -32,7 +30,6 @@ impl CheckpointState {
             rows: Mutex::default(),
             visibility: Visibility::default(),
             damage: Arc::new(Damage::new(directory, shards)),
-            damage_counters: DamageCounters::default(),
             scrub_interval,
         }
     }

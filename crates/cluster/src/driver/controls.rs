@@ -17,7 +17,7 @@ use crate::driver::Driver;
 use crate::driver::inbox::{Control, Saved};
 use crate::errors::NodeError;
 use crate::events::{Draft, Level};
-use crate::health::alarms::Alarm;
+use crate::health::alarms::AlarmKind;
 use crate::health::exchange::announce;
 use crate::requests::replies::ReplyTo;
 
@@ -67,7 +67,7 @@ impl<S: StateMachine> Driver<S> {
         }
         if let Some(incomplete) = logged.incomplete.take() {
             // The state in memory is complete, so a last checkpoint keeps all that was applied.
-            announce(&self.state, Alarm::LogIncomplete, Some(incomplete.to_string()));
+            announce(&self.state, AlarmKind::LogIncomplete, Some(incomplete.to_string()));
             self.incomplete = Some(incomplete);
             self.stop(now);
         }

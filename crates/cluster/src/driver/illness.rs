@@ -16,7 +16,7 @@ use replica::triage::{Condition, DiskHealth};
 use crate::checkpoints::damage::Finding;
 use crate::driver::Driver;
 use crate::events::{Draft, Level};
-use crate::health::alarms::{Alarm, AlarmKind};
+use crate::health::alarms::AlarmKind;
 use crate::health::exchange::{announce, report_to_all};
 use crate::health::state::Observed;
 
@@ -36,10 +36,10 @@ impl<S: StateMachine> Driver<S> {
             present: self.state.present(),
             is_low_on_space: self.state.health.alarms.is_raised(AlarmKind::SpaceLow),
             is_full: self.state.health.alarms.is_raised(AlarmKind::SpaceCritical),
-            is_low_on_memory: self.state.health.alarms.is_raised(Alarm::MemoryLow),
+            is_low_on_memory: self.state.health.alarms.is_raised(AlarmKind::MemoryLow),
             is_short_of_memory: self.state.health.is_short_of_memory.load(Ordering::Relaxed),
             is_bloated: self.state.is_bloated(),
-            is_stalling: self.state.health.alarms.is_raised(Alarm::Stalling),
+            is_stalling: self.state.health.alarms.is_raised(AlarmKind::Stalling),
             damaged: self.damaged.clone(),
             checkpoint_bytes,
         };
@@ -61,13 +61,13 @@ impl<S: StateMachine> Driver<S> {
         *self.state.health.observed.lock() = Observed { disk, agreement, schedule_ahead };
         *self.state.published.followers_behind.lock() = self.node.runner.replica.followers_behind(now);
         let place = self.state.health.paths.first().map_or("memory", String::as_str);
-        announce(&self.state, Alarm::DiskHung, hung_disk(disk, place));
+        announce(&self.state, AlarmKind::DiskHung, hung_disk(disk, place));
         announce(&self.state, AlarmKind::SlowStorage, slow_disk(disk, place));
         announce(&self.state, AlarmKind::ClockSkew, wrong_clock(now, agreement));
-        announce(&self.state, Alarm::ClusterTime, schedule_ahead.and_then(wrong_schedule));
+        announce(&self.state, AlarmKind::ClusterTime, schedule_ahead.and_then(wrong_schedule));
         let is_rebuilt = || self.incomplete.is_none() && self.node.runner.replica.shards_behind().is_empty();
-        if self.state.health.alarms.is_raised(Alarm::LogIncomplete) && is_rebuilt() {
-            announce(&self.state, Alarm::LogIncomplete, None);
+        if self.state.health.alarms.is_raised(AlarmKind::LogIncomplete) && is_rebuilt() {
+            announce(&self.state, AlarmKind::LogIncomplete, None);
         }
     }
 
@@ -90,7 +90,7 @@ impl<S: StateMachine> Driver<S> {
                 self.state.membership.name(with)
             )
         });
-        announce(&self.state, Alarm::ReplicasDiffer, text);
+        announce(&self.state, AlarmKind::ReplicasDiffer, text);
     }
 
     fn report_damage(&mut self) {
@@ -99,8 +99,8 @@ impl<S: StateMachine> Driver<S> {
             return;
         }
         // At the start, the other members have not reported yet.
-        let diagnoses = self.state.health.diagnoses();
-        let is_intact = |id: &u64| diagnoses.get(id).is_none_or(|diagnosis| diagnosis.findings.damage.is_none());
+        let reports = self.state.reports();
+        let is_intact = |id: &u64| reports.get(id).is_none_or(|(_, report)| !report.has(AlarmKind::Damaged));
         let voters = &self.node.runner.replica.members(RECORDS).configuration.voters;
         let advice = match voters.iter().any(|id| *id != self.state.me && is_intact(id)) {
             true => "this member replaces it with a snapshot while the other voters are running; check the disk",
@@ -113,17 +113,17 @@ impl<S: StateMachine> Driver<S> {
         let text = |Finding { file, what, .. }: &Finding| format!("{file} is damaged ({what}), and {advice}");
         let known: BTreeSet<ShardId> = std::mem::replace(&mut self.damaged, found.keys().copied().collect());
         for (shard, finding) in found.iter().filter(|(shard, _)| !known.contains(shard)) {
-            self.state.checkpoints.damage_counters.damage_found.fetch_add(1, Ordering::Relaxed);
+            self.state.counters.damage_found.fetch_add(1, Ordering::Relaxed);
             let damaged = Draft::new(Level::Error, "storage.damaged", text(finding));
             self.state.events.emit(damaged.with("shard", u64::from(shard.0)));
         }
-        announce(&self.state, Alarm::Damaged, found.values().next().map(text));
+        announce(&self.state, AlarmKind::Damaged, found.values().next().map(text));
     }
 
     /// Ends the damage of a shard whose checkpoint a snapshot or a backup has replaced.
     pub(super) fn on_replaced(&mut self, shard: ShardId) {
         if self.state.checkpoints.damage.clear(shard, Instant::now()) {
-            self.state.checkpoints.damage_counters.rebuilds.fetch_add(1, Ordering::Relaxed);
+            self.state.counters.rebuilds.fetch_add(1, Ordering::Relaxed);
             let text = format!("replaced the damaged checkpoint of shard {shard} with a verified one; check the disk");
             self.state.events.emit(Draft::new(Level::Warn, "storage.rebuilt", text).with("shard", u64::from(shard.0)));
         }

@@ -7,7 +7,7 @@ use base::{Millis, Mono};
 
 use crate::events::reminders::{Notification, Reminder};
 use crate::events::{Draft, Level};
-use crate::health::alarms::Alarm;
+use crate::health::alarms::AlarmKind;
 use crate::health::exchange::announce;
 use crate::health::members::fresh_reports;
 use crate::health::report::is_late;
@@ -73,7 +73,7 @@ impl BrokenLinks {
                 state.membership.name(missed.id)
             )
         });
-        announce(state, Alarm::LinkBroken, text);
+        announce(state, AlarmKind::LinkBroken, text);
     }
 }
 

@@ -6,11 +6,10 @@ use std::sync::atomic::Ordering;
 use base::machine::StateMachine;
 use base::{Millis, Mono, Term};
 use replica::NodeControl;
-use replica::observations::Findings;
 
 use crate::events::{Draft, Level};
-use crate::health::alarms::{Alarm, AlarmKind};
-use crate::health::report::{Diagnosis, Report, UrgentFields, behind};
+use crate::health::alarms::AlarmKind;
+use crate::health::report::{Report, UrgentFields, behind};
 use crate::peer::links::Link;
 use crate::peer::wire::PROTOCOL;
 use crate::state::State;
@@ -19,7 +18,10 @@ use crate::status::BUILD;
 /// This node's current health report.
 fn report<S: StateMachine>(state: &State<S>) -> Report {
     let moved = state.moved();
-    let missing = state.missing();
+    let (missing, behind, overdrafts) = (state.missing(), members_behind(state), state.overdrafts());
+    let refused_snapshot = *state.health.refused_snapshot.lock();
+    let sync = state.health.observed.lock().disk.sync;
+    let digests = state.health.digests.lock().clone();
     let now = state.clock.now();
     let status = state.published.status.borrow();
     Report {
@@ -39,63 +41,50 @@ fn report<S: StateMachine>(state: &State<S>) -> Report {
         missing,
         measured: *state.health.measured.lock(),
         notes: state.health.notes.get().map(|notes| notes().into()).unwrap_or_default(),
+        behind,
+        refused_snapshot,
+        sync,
+        memory: state.health.memory(),
+        digests,
+        overdrafts,
     }
+}
+
+/// Returns [`Report::behind`] of this node.
+fn members_behind<S: StateMachine>(state: &State<S>) -> Vec<(u64, String)> {
+    let now = state.clock.now().mono;
+    let status = state.published.status.borrow();
+    let (shards, followers) = (state.published.shards_behind.lock(), state.published.followers_behind.lock());
+    behind(state.me, &status.stage, now - status.at, &status.shards, &shards, &followers, &status.progress)
 }
 
 /// Sends this node's health report to one member.
 pub(crate) fn report_to<S: StateMachine>(state: &State<S>, link: &Link<S>) {
-    link.put_report(&report(state), &state.diagnosis());
+    link.put_report(&report(state));
 }
 
 /// Sends this node's health report to every connected member.
 pub(crate) fn report_to_all<S: StateMachine>(state: &State<S>) {
     let report = report(state);
-    let diagnosis = state.diagnosis();
-    state.peers.links.all().iter().for_each(|link| link.put_report(&report, &diagnosis));
+    state.peers.links.all().iter().for_each(|link| link.put_report(&report));
 }
 
 /// Sends this node's health report to the members whose last one is outdated in an [`UrgentFields`] part.
 pub(crate) fn report_changes<S: StateMachine>(state: &State<S>) {
-    let urgent = UrgentFields::new(&state.missing(), &state.diagnosis().findings.behind);
+    let urgent = UrgentFields::new(&state.missing(), &members_behind(state));
     state.peers.links.all().iter().filter(|link| link.lacks_report(&urgent)).for_each(|link| report_to(state, link));
 }
 
 /// Raises an alarm of this node, or clears it if there is no `text`. Tells the other members about a change at once.
-pub(crate) fn announce<S: StateMachine>(state: &State<S>, alarm: impl Into<Alarm>, text: Option<String>) {
+pub(crate) fn announce<S: StateMachine>(state: &State<S>, alarm: AlarmKind, text: Option<String>) {
     if state.health.alarms.set(alarm, text, state.clock.monotonic(), &state.events) {
         report_to_all(state);
     }
 }
 
 impl<S: StateMachine> State<S> {
-    /// This node's diagnosis.
-    pub(crate) fn diagnosis(&self) -> Diagnosis {
-        let now = self.clock.now().mono;
-        let [damage, memory_low, memory_critical] =
-            [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical].map(|alarm| self.health.alarms.get(alarm, now));
-        let active = |alarm| self.health.alarms.get(alarm, now).map(|(text, age)| (alarm, text, age));
-        let status = self.published.status.borrow();
-        let (shards, followers) = (self.published.shards_behind.lock(), self.published.followers_behind.lock());
-        let last_turn = now - status.at;
-        let mut behind =
-            behind(self.me, &status.stage, last_turn, &status.shards, &shards, &followers, &status.progress);
-        if self.health.alarms.is_raised(Alarm::DiskHung) {
-            // Members of version 0.4 do not know the alarm.
-            behind.insert(0, (self.me, "blocked by its disk".into()));
-        }
-        let snapshot_bytes = *self.health.refused_snapshot.lock();
-        Diagnosis {
-            findings: Findings { behind, snapshot_bytes, damage, memory_low, memory_critical },
-            alarms: Alarm::LATER.into_iter().filter_map(active).collect(),
-            sync: self.health.observed.lock().disk.sync,
-            memory: self.health.memory(),
-            digests: self.health.digests.lock().clone(),
-            overdrafts: Some(self.overdrafts()),
-        }
-    }
-
     /// Stores a member's health report. Reports of other nodes are dropped once the members are known.
-    pub(crate) fn on_report(&self, from: u64, report: Report, diagnosis: Diagnosis) {
+    pub(crate) fn on_report(&self, from: u64, report: Report) {
         let members = self.membership.members();
         let own = self.membership.greeting().me;
         for moved in &report.moved {
@@ -111,12 +100,11 @@ impl<S: StateMachine> State<S> {
         }
         let mut reports = self.health.reports.lock();
         let now = self.clock.now();
-        self.health.may_lack_memory.fetch_or(diagnosis.findings.memory_critical.is_some(), Ordering::Relaxed);
-        let vitals = report.vitals(&diagnosis);
-        self.inbox.control(NodeControl::Reported(from, now.mono, vitals, diagnosis.digests.clone()));
+        self.health.may_lack_memory.fetch_or(report.has(AlarmKind::MemoryCritical), Ordering::Relaxed);
+        self.inbox.control(NodeControl::Reported(from, now.mono, report.vitals(), report.digests.clone()));
         if members.iter().next().is_none() {
             // This node has not loaded its members yet. The next report can take long.
-            reports.insert(from, (now.mono, report, diagnosis));
+            reports.insert(from, (now.mono, report));
             return;
         }
         reports.retain(|id, _| members.get(*id).is_some());
@@ -134,7 +122,7 @@ impl<S: StateMachine> State<S> {
         let mut skews = self.health.skews.lock();
         skews.retain(|id, _| members.get(*id).is_some());
         skews.insert(from, report.wall.0 as i64 - now.wall.0 as i64);
-        reports.insert(from, (now.mono, report, diagnosis));
+        reports.insert(from, (now.mono, report));
         drop((skews, reports));
         self.update_versions();
     }
@@ -143,21 +131,21 @@ impl<S: StateMachine> State<S> {
     pub(crate) fn reports(&self) -> BTreeMap<u64, (Millis, Report)> {
         let now = self.clock.now().mono;
         let reports = self.health.reports.lock();
-        reports.iter().map(|(id, (at, report, _))| (*id, (now - *at, report.clone()))).collect()
+        reports.iter().map(|(id, (at, report))| (*id, (now - *at, report.clone()))).collect()
     }
 
     /// Passes the last health reports to a loop that has just started.
     pub(crate) fn repeat_reports(&self) {
-        for (id, (at, report, diagnosis)) in self.health.reports.lock().iter() {
-            self.inbox.control(NodeControl::Reported(*id, *at, report.vitals(diagnosis), Vec::new()));
+        for (id, (at, report)) in self.health.reports.lock().iter() {
+            self.inbox.control(NodeControl::Reported(*id, *at, report.vitals(), Vec::new()));
         }
     }
 
     /// Whether the disk of a member does not respond, as far as this node knows.
     pub(crate) fn is_hung(&self, id: u64) -> bool {
         match id == self.me {
-            true => self.health.alarms.is_raised(Alarm::DiskHung),
-            false => self.health.reports.lock().get(&id).is_some_and(|(_, _, diagnosis)| diagnosis.is_hung()),
+            true => self.health.alarms.is_raised(AlarmKind::DiskHung),
+            false => self.health.reports.lock().get(&id).is_some_and(|(_, report)| report.has(AlarmKind::DiskHung)),
         }
     }
 }

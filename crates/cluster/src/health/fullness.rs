@@ -13,15 +13,15 @@ impl<S: StateMachine> State<S> {
     /// Returns the overdraft of the member that lacks memory, or this node's if that is deeper. Reports can be a second
     /// old, and the members hold the same state.
     pub(crate) fn memory_overdraft(&self, lacking: u64) -> Overdraft {
-        let reported = self.health.reports.lock().get(&lacking).and_then(|(.., diagnosis)| diagnosis.overdrafts);
-        self.health.memory_overdraft().deeper(reported.map(|of| of.memory))
+        let reported = self.health.reports.lock().get(&lacking).map(|(_, report)| report.overdrafts.memory);
+        self.health.memory_overdraft().deeper(reported)
     }
 
     /// Returns the overdraft within which a majority of the disks is, or this node's if that is deeper.
     pub(crate) fn disk_overdraft(&self) -> Overdraft {
         let (own, voters) = (self.health.disk_overdraft(), self.membership.members().configuration.voters);
         let reports = self.health.reports.lock();
-        let of = |id: &u64| if *id == self.me { Some(own) } else { Some(reports.get(id)?.2.overdrafts?.disk) };
+        let of = |id: &u64| if *id == self.me { Some(own) } else { Some(reports.get(id)?.1.overdrafts.disk) };
         let mut all: Vec<Overdraft> = voters.iter().filter_map(of).collect();
         all.sort_by(|one, other| one.depth().total_cmp(&other.depth()));
         own.deeper(all.get(voters.len() / 2).or(all.last()).copied())

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use base::Mono;
 use base::machine::StateMachine;
 
-use crate::health::alarms::Alarm;
+use crate::health::alarms::AlarmKind;
 use crate::health::exchange::report_to_all;
 use crate::health::overdraft::Overdraft;
-use crate::health::report::{Diagnosis, Report, is_late};
+use crate::health::report::{Report, is_late};
 use crate::health::state::HealthState;
 use crate::state::State;
 
@@ -63,8 +63,8 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     let needed = Memory { used: memory.used + reserved, ..memory };
     let mut has_changed = false;
     for (alarm, percent, effect) in [
-        (Alarm::MemoryLow, LOW_PERCENT, format!("new tasks are refused above {CRITICAL_PERCENT} %")),
-        (Alarm::MemoryCritical, CRITICAL_PERCENT, refusal.into()),
+        (AlarmKind::MemoryLow, LOW_PERCENT, format!("new tasks are refused above {CRITICAL_PERCENT} %")),
+        (AlarmKind::MemoryCritical, CRITICAL_PERCENT, refusal.into()),
     ] {
         let exceeded = state.health.alarms.is_raised(alarm);
         let exceeds = needed.exceeds(percent, exceeded);
@@ -98,14 +98,14 @@ impl HealthState {
 impl<S: StateMachine> State<S> {
     /// Whether this node's memory is almost full, although a majority of the voters needs far less.
     pub(crate) fn is_bloated(&self) -> bool {
-        self.health.alarms.is_raised(Alarm::MemoryCritical)
+        self.health.alarms.is_raised(AlarmKind::MemoryCritical)
             && self.exceeds_majority(self.health.memory(), &self.health.reports.lock())
     }
 
     /// Whether `used` bytes are far more than a majority of the voters needs. All members hold the same state, so the
     /// rest has a cause that only this member has.
-    fn exceeds_majority(&self, used: Option<u64>, reports: &BTreeMap<u64, (Mono, Report, Diagnosis)>) -> bool {
-        let memory_of = |id: u64| if id == self.me { self.health.memory() } else { reports.get(&id)?.2.memory };
+    fn exceeds_majority(&self, used: Option<u64>, reports: &BTreeMap<u64, (Mono, Report)>) -> bool {
+        let memory_of = |id: u64| if id == self.me { self.health.memory() } else { reports.get(&id)?.1.memory };
         let needs_less =
             |id: u64| memory_of(id).zip(used).is_some_and(|(other, used)| other / 100 * BLOATED_PERCENT < used);
         self.membership.is_majority(needs_less)
@@ -119,16 +119,15 @@ impl<S: StateMachine> State<S> {
             return None;
         }
         let now = self.clock.now().mono;
-        let is_me = |_: &u64| self.health.alarms.is_raised(Alarm::MemoryCritical);
+        let is_me = |_: &u64| self.health.alarms.is_raised(AlarmKind::MemoryCritical);
         let own_sync = self.health.observed.lock().disk.sync;
         let reports = self.health.reports.lock();
-        let lacks = |id: u64, (at, report, diagnosis): &(Mono, Report, Diagnosis)| {
-            let is_ill =
-                || report.vitals(diagnosis).has_bad_disk(own_sync) || self.exceeds_majority(diagnosis.memory, &reports);
+        let lacks = |id: u64, (at, report): &(Mono, Report)| {
+            let is_ill = || report.vitals().has_bad_disk(own_sync) || self.exceeds_majority(report.memory, &reports);
             let counts = || {
                 !is_late(now - *at, self.peers.config.health_interval) && (self.requests.routes.leads(id) || !is_ill())
             };
-            diagnosis.findings.memory_critical.is_some() && counts()
+            report.has(AlarmKind::MemoryCritical) && counts()
         };
         let other = || reports.iter().find(|(id, reported)| lacks(**id, reported)).map(|(id, _)| *id);
         let who = Some(self.me).filter(is_me).or_else(other);

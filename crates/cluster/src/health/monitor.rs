@@ -12,7 +12,7 @@ use base::Mono;
 use base::machine::StateMachine;
 
 use crate::clock::interval;
-use crate::health::alarms::{Alarm, AlarmKind};
+use crate::health::alarms::AlarmKind;
 use crate::health::contacts::{BrokenLinks, OneWay, log_silent};
 use crate::health::disk::{DiskMonitor, SpaceLimits, check_disk, wait_for_check, who_lacks_room};
 use crate::health::exchange::{announce, report_changes, report_to_all};
@@ -48,7 +48,7 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
             planned = due.tick() => (true, planned),
             planned = look.tick() => (false, planned),
             planned = stall_timer.tick() => {
-                announce(&state, Alarm::Stalling, stalls.on_timer(planned.elapsed()));
+                announce(&state, AlarmKind::Stalling, stalls.on_timer(planned.elapsed()));
                 continue;
             }
             // The sender lives in `state`.

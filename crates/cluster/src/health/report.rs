@@ -8,11 +8,10 @@ use std::sync::Arc;
 use base::codec::{Malformed, Reader, Write};
 use base::{Incarnation, Index, Millis, ScheduleTime, ShardId, Term};
 use replica::digests::Digests;
-use replica::observations::Findings;
 use replica::triage::Vitals;
 use replica::{Configuration, Member, Progress, ShardStatus};
 
-use crate::health::alarms::{Alarm, AlarmKind};
+use crate::health::alarms::AlarmKind;
 use crate::health::overdraft::{Overdraft, Overdrafts};
 use crate::status::Stage;
 
@@ -35,6 +34,7 @@ const LATE: u64 = 2;
 
 /// The health report of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Report {
     /// Program version.
     pub build: String,
@@ -69,10 +69,23 @@ pub struct Report {
     /// What the member's application tells the others, see [`crate::Handle::report_with`]. At most [`NOTES_BYTES_MAX`]
     /// bytes.
     pub notes: Arc<[u8]>,
+    /// Members that are behind, each with the reason: the sender itself, and those that lag in a shard that it leads,
+    /// or need a snapshot of it.
+    pub(crate) behind: Vec<(u64, String)>,
+    /// The disk space that the last offered snapshot needs, in bytes, if the sender lacked it.
+    pub(crate) refused_snapshot: Option<u64>,
+    /// The typical duration of the latest syncs of the log.
+    pub(crate) sync: Option<Millis>,
+    /// Memory in use, in bytes.
+    pub(crate) memory: Option<u64>,
+    /// See [`replica::Replica::digests`].
+    pub(crate) digests: Vec<Digests>,
+    pub(crate) overdrafts: Overdrafts,
 }
 
-/// Measurements of a member's disk. Absent: not measured, or reported by an older version.
+/// Measurements of a member's disk. Absent: not measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Measured {
     /// Size of all checkpoints and the other files beside the log, in bytes.
     pub checkpoint_bytes: Option<u64>,
@@ -92,32 +105,6 @@ pub struct Missing {
     pub heard: Option<Millis>,
     /// Description of the problem with the failing address. Empty: unknown.
     pub why: String,
-}
-
-/// The parts of a health report that are not in [`Report`]. Programs construct that type, so it gets no new fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Diagnosis {
-    pub(crate) findings: Findings,
-    /// The active alarms of [`Alarm::LATER`], with text and age.
-    pub(crate) alarms: Vec<(Alarm, String, Millis)>,
-    /// The typical duration of the latest syncs of the log.
-    pub(crate) sync: Option<Millis>,
-    /// Memory in use, in bytes.
-    pub(crate) memory: Option<u64>,
-    /// See [`replica::Replica::digests`].
-    pub(crate) digests: Vec<Digests>,
-    /// Absent before version 0.6.
-    pub(crate) overdrafts: Option<Overdrafts>,
-}
-
-impl Diagnosis {
-    pub(crate) fn is_hung(&self) -> bool {
-        self.has(Alarm::DiskHung)
-    }
-
-    fn has(&self, wanted: Alarm) -> bool {
-        self.alarms.iter().any(|(alarm, ..)| *alarm == wanted)
-    }
 }
 
 /// The parts of a report on which other members base decisions. A change is reported at once.
@@ -141,22 +128,19 @@ impl Report {
     }
 
     /// What the replica needs to know about the member.
-    pub(crate) fn vitals(&self, diagnosis: &Diagnosis) -> Vitals {
-        // Version 0.4 reports only this measure of its syncs.
-        let slowest = self.measured.sync_p99_micros.map(|micros| Millis(micros / 1_000));
+    pub(crate) fn vitals(&self) -> Vitals {
         Vitals {
             wall: self.wall,
-            sync: diagnosis.sync.or(slowest),
+            sync: self.sync,
             is_slow: self.has(AlarmKind::SlowStorage),
-            is_hung: diagnosis.is_hung(),
+            is_hung: self.has(AlarmKind::DiskHung),
             is_full: self.has(AlarmKind::SpaceCritical),
-            is_damaged: diagnosis.findings.damage.is_some(),
-            is_stalling: diagnosis.has(Alarm::Stalling),
+            is_damaged: self.has(AlarmKind::Damaged),
+            is_stalling: self.has(AlarmKind::Stalling),
         }
     }
 
-    pub(crate) fn encode(&self, diagnosis: &Diagnosis) -> Vec<u8> {
-        let findings = &diagnosis.findings;
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_bytes(self.build.as_bytes());
         bytes.put_u16(self.protocol);
@@ -171,11 +155,9 @@ impl Report {
         bytes.put_bytes(self.zone.as_bytes());
         bytes.put_varint(self.wall.0);
         bytes.put_varint(self.free_bytes);
-        let later = diagnosis.alarms.iter().map(|(alarm, text, age)| (*alarm, text, *age));
-        let alarms: Vec<_> = Alarm::active(&self.alarms, Some(findings)).chain(later).collect();
-        bytes.put_varint((alarms.len() + self.missing.len() + findings.behind.len()) as u64);
-        for (alarm, text, since) in alarms {
-            bytes.put_u8(alarm.number());
+        bytes.put_varint((self.alarms.len() + self.missing.len() + self.behind.len()) as u64);
+        for (kind, text, since) in &self.alarms {
+            bytes.put_u8(*kind as u8);
             bytes.put_bytes(text.as_bytes());
             bytes.put_varint(since.0);
         }
@@ -185,7 +167,7 @@ impl Report {
             // 0: no two-way traffic yet.
             bytes.put_varint(heard.map_or(0, |heard| heard.0 + 1));
         }
-        for (id, why) in &findings.behind {
+        for (id, why) in &self.behind {
             bytes.put_u8(BEHIND);
             bytes.put_bytes(why.as_bytes());
             bytes.put_varint(*id);
@@ -196,19 +178,19 @@ impl Report {
         more.put_option(self.measured.checkpoint_bytes);
         more.put_option(self.measured.sync_p99_micros);
         more.put_bytes(&self.notes[..self.notes.len().min(NOTES_BYTES_MAX)]);
-        more.put_option(diagnosis.sync.map(|sync| sync.0));
-        more.put_option(diagnosis.memory);
-        findings.snapshot_bytes.into_iter().for_each(|needed| more.put_varint(needed));
+        more.put_option(self.sync.map(|sync| sync.0));
+        more.put_option(self.memory);
+        self.refused_snapshot.into_iter().for_each(|needed| more.put_varint(needed));
         bytes.put_bytes(&more);
-        bytes.put_varint(diagnosis.digests.len() as u64);
-        for digests in &diagnosis.digests {
+        bytes.put_varint(self.digests.len() as u64);
+        for digests in &self.digests {
             bytes.put_varint(digests.len() as u64);
             for (index, digest) in digests {
                 bytes.put_varint(index.0);
                 bytes.put_u64(*digest);
             }
         }
-        for Overdraft { used, margin, unsaved } in diagnosis.overdrafts.iter().flat_map(|of| [of.memory, of.disk]) {
+        for Overdraft { used, margin, unsaved } in [self.overdrafts.memory, self.overdrafts.disk] {
             bytes.put_varint(used);
             bytes.put_varint(margin);
             bytes.put_varint(unsaved);
@@ -216,7 +198,13 @@ impl Report {
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<(Report, Diagnosis), Malformed> {
+    /// Returns the program version in an encoded report. Every release begins its report with it, including those whose
+    /// remaining fields [`Report::decode`] refuses.
+    pub(crate) fn build_of(bytes: &[u8]) -> Result<String, Malformed> {
+        Reader::new(bytes).text().map(str::to_owned)
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Report, Malformed> {
         let mut reader = Reader::new(bytes);
         let build = reader.text()?.to_owned();
         let protocol = reader.u16()?;
@@ -231,8 +219,7 @@ impl Report {
         let free_bytes = reader.varint()?;
         let mut alarms = Vec::new();
         let mut missing = Vec::new();
-        let mut diagnosis = Diagnosis::default();
-        let findings = &mut diagnosis.findings;
+        let mut behind = Vec::new();
         for _ in 0..count(&mut reader)? {
             let kind = reader.u8()?;
             let text = reader.text()?.to_owned();
@@ -243,47 +230,26 @@ impl Report {
                 missing.push(Missing { id, heard: since.checked_sub(1).map(Millis), why: why.to_owned() });
             }
             if kind == BEHIND {
-                findings.behind.push((since, text.clone()));
+                behind.push((since, text.clone()));
             }
-            for (alarm, found) in [
-                (Alarm::Damaged, &mut findings.damage),
-                (Alarm::MemoryLow, &mut findings.memory_low),
-                (Alarm::MemoryCritical, &mut findings.memory_critical),
-            ] {
-                if kind == alarm.number() {
-                    *found = Some((text.clone(), Millis(since)));
-                }
-            }
-            let later = Alarm::LATER.into_iter().find(|alarm| alarm.number() == kind);
-            diagnosis.alarms.extend(later.map(|alarm| (alarm, text.clone(), Millis(since))));
             // Skips alarms of newer versions.
             alarms.extend(AlarmKind::of_number(kind).map(|kind| (kind, text, Millis(since))));
         }
         let moved = (0..count(&mut reader)?).map(|_| Member::read(&mut reader)).collect::<Result<_, _>>()?;
-        let mut measured = Measured::default();
-        let mut notes = &[][..];
-        // Versions before 0.3 end here, and so does 0.4 until it knows the receiver's version.
-        if !reader.is_empty() {
-            let mut more = Reader::new(reader.bytes()?);
-            measured = Measured { checkpoint_bytes: more.option()?, sync_p99_micros: more.option()? };
-            notes = more.bytes()?;
-            if !more.is_empty() {
-                (diagnosis.sync, diagnosis.memory) = (more.option()?.map(Millis), more.option()?);
-            }
-            diagnosis.findings.snapshot_bytes = (!more.is_empty()).then(|| more.varint()).transpose()?;
+        let mut more = Reader::new(reader.bytes()?);
+        let measured = Measured { checkpoint_bytes: more.option()?, sync_p99_micros: more.option()? };
+        let notes = more.bytes()?;
+        let (sync, memory) = (more.option()?.map(Millis), more.option()?);
+        let refused_snapshot = (!more.is_empty()).then(|| more.varint()).transpose()?;
+        let mut digests = Vec::new();
+        for _ in 0..count(&mut reader)? {
+            let of_shard = (0..count(&mut reader)?).map(|_| Ok((Index(reader.varint()?), reader.u64()?)));
+            digests.push(of_shard.collect::<Result<_, Malformed>>()?);
         }
-        // Versions before 0.6 end here.
-        for _ in 0..if reader.is_empty() { 0 } else { count(&mut reader)? } {
-            let digests = (0..count(&mut reader)?).map(|_| Ok((Index(reader.varint()?), reader.u64()?)));
-            diagnosis.digests.push(digests.collect::<Result<_, Malformed>>()?);
-        }
-        if !reader.is_empty() {
-            let mut next =
-                || Ok(Overdraft { used: reader.varint()?, margin: reader.varint()?, unsaved: reader.varint()? });
-            diagnosis.overdrafts = Some(Overdrafts { memory: next()?, disk: next()? });
-        }
+        let mut next = || Ok(Overdraft { used: reader.varint()?, margin: reader.varint()?, unsaved: reader.varint()? });
+        let overdrafts = Overdrafts { memory: next()?, disk: next()? };
         // Newer versions may append fields.
-        let report = Report {
+        Ok(Report {
             build,
             protocol,
             uptime,
@@ -300,8 +266,13 @@ impl Report {
             missing,
             measured,
             notes: notes.into(),
-        };
-        Ok((report, diagnosis))
+            behind,
+            refused_snapshot,
+            sync,
+            memory,
+            digests,
+            overdrafts,
+        })
     }
 }
 
@@ -309,7 +280,7 @@ fn count(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
     reader.varint().and_then(|count| if count <= LIST_MAX { Ok(count) } else { Err(Malformed) })
 }
 
-/// Returns [`Findings::behind`] of the member `me`. `progress`: that of the shards that it leads. The loop computes
+/// Returns [`Report::behind`] of the member `me`. `progress`: that of the shards that it leads. The loop computes
 /// all these values, so they count only while its `last_turn` is recent.
 pub(crate) fn behind(
     me: u64,
@@ -378,7 +349,7 @@ mod tests {
             zone: "dc2".into(),
             wall: ScheduleTime(1_700_000_000_000),
             free_bytes: 1 << 30,
-            alarms: vec![(AlarmKind::SpaceLow, "little".into(), Millis(3))],
+            alarms: AlarmKind::ALL.iter().map(|kind| (*kind, kind.name().into(), Millis(3))).collect(),
             moved: vec![Member { id: 7, name: "b".into(), peer: "elsewhere:7000".into(), url: String::new() }],
             missing: vec![
                 Missing { id: 7, heard: None, why: "a cannot reach it at b:7000: Connection refused".into() },
@@ -386,39 +357,22 @@ mod tests {
             ],
             measured: Measured { checkpoint_bytes: Some(1 << 30), sync_p99_micros: None },
             notes: (*b"workers").into(),
-        };
-        let findings = Findings {
-            snapshot_bytes: Some(9),
             behind: vec![(u64::MAX, "waiting for a snapshot of shard 0".into())],
-            damage: Some(("a row is damaged".into(), Millis(4))),
-            memory_low: Some(("61 of 100 MiB".into(), Millis(5))),
-            memory_critical: Some(("71 of 100 MiB".into(), Millis(6))),
+            refused_snapshot: Some(9),
+            sync: Some(Millis(8)),
+            memory: Some(1 << 30),
+            digests: vec![Digests::from([(Index(9), u64::MAX)]), Digests::new()],
+            overdrafts: Overdrafts {
+                memory: Overdraft { used: 9, margin: 10, unsaved: 0 },
+                disk: Overdraft { used: 0, margin: 1 << 30, unsaved: 11 },
+            },
         };
-        let alarms = Alarm::LATER.map(|alarm| (alarm, alarm.name().to_owned(), Millis(7))).to_vec();
-        let digests = vec![Digests::from([(Index(9), u64::MAX)]), Digests::new()];
-        let memory = Overdraft { used: 9, margin: 10, unsaved: 0 };
-        let disk = Overdraft { used: 0, margin: 1 << 30, unsaved: 11 };
-        let overdrafts = Some(Overdrafts { memory, disk });
-        let diagnosis =
-            Diagnosis { findings, alarms, sync: Some(Millis(8)), memory: Some(1 << 30), digests, overdrafts };
-        let bytes = report.encode(&diagnosis);
-        let whole = Ok((report.clone(), diagnosis.clone()));
-        assert_eq!(Report::decode(&bytes), whole);
+        let bytes = report.encode();
+        assert_eq!(Report::decode(&bytes).as_ref(), Ok(&report));
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
-        assert_eq!(Report::decode(&later), whole, "a newer version may append fields");
-        let read = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok());
-        let diagnosis = Diagnosis { overdrafts: None, ..diagnosis };
-        let without_overdrafts = (report.clone(), diagnosis.clone());
-        let diagnosis = Diagnosis { digests: Vec::new(), ..diagnosis };
-        let without_digests = (report.clone(), diagnosis.clone());
-        let findings = Findings { snapshot_bytes: None, ..diagnosis.findings };
-        let diagnosis = Diagnosis { findings, sync: None, memory: None, ..diagnosis };
-        let older = (Report { measured: Measured::default(), notes: Arc::default(), ..report }, diagnosis);
-        assert_eq!(
-            read.collect::<Vec<_>>(),
-            [older, without_digests, without_overdrafts],
-            "only the report of an older version is shorter"
-        );
+        assert_eq!(Report::decode(&later), Ok(report), "a newer version may append fields");
+        assert!((0..bytes.len()).all(|length| Report::decode(&bytes[..length]).is_err()));
+        assert_eq!(Report::build_of(&bytes[..6]).as_deref(), Ok("1.2.3"));
         assert!(!is_late(Millis(10), Millis(5)) && is_late(Millis(11), Millis(5)));
     }
 }

@@ -14,14 +14,14 @@ use storage::space::Space;
 
 use crate::config::Data;
 use crate::health::alarms::Alarms;
-use crate::health::report::{Diagnosis, Measured, Report};
+use crate::health::report::{Measured, Report};
 
 #[derive(Default)]
 pub(crate) struct HealthState {
     /// Conditions that need an operator's attention.
     pub(crate) alarms: Alarms,
     /// The last health report of each member, and when it arrived.
-    pub(crate) reports: Mutex<BTreeMap<u64, (Mono, Report, Diagnosis)>>,
+    pub(crate) reports: Mutex<BTreeMap<u64, (Mono, Report)>>,
     /// How far the members' clocks are ahead of this node's, in milliseconds.
     pub(super) skews: Mutex<BTreeMap<u64, i64>>,
     /// The storage provider and the data directories.
@@ -71,11 +71,6 @@ impl HealthState {
             Data::Memory => Vec::new(),
         };
         HealthState { provider: identity.provider.clone(), paths, ..HealthState::default() }
-    }
-
-    /// The diagnosis in the last health report of each other member.
-    pub(crate) fn diagnoses(&self) -> BTreeMap<u64, Diagnosis> {
-        self.reports.lock().iter().map(|(id, (_, _, diagnosis))| (*id, diagnosis.clone())).collect()
     }
 
     /// How far the other members' clocks were ahead of this node's at their last report, in milliseconds. The value

@@ -311,7 +311,7 @@ pub fn checks(inspection: &Inspection, draining: bool) -> Vec<Check> {
         check("leader", leader),
         check("contact", contact),
         check("lag", lag),
-        check("memory", inspection.members.observed.is_bloated.then(|| BLOATED.into())),
+        check("memory", inspection.is_bloated.then(|| BLOATED.into())),
     ]
 }
 

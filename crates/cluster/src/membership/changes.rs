@@ -68,7 +68,7 @@ impl<S: StateMachine> State<S> {
         let reports = self.health.reports.lock();
         let others = members.iter().filter(|member| member.id != self.me);
         let version = |member: &Member| match reports.get(&member.id) {
-            Some((_, report, _)) => Some((member.name.clone(), Some(report.build.clone()))),
+            Some((_, report)) => Some((member.name.clone(), Some(report.build.clone()))),
             None => {
                 let link = self.peers.links.get(member.id)?;
                 let unsupported = link.unsupported.borrow().clone();

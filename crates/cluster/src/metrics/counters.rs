@@ -9,6 +9,7 @@ use crate::metrics::histogram::Histogram;
 
 /// Counts since the node started.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Counters {
     /// Syncs of the log.
     pub log_syncs: AtomicU64,
@@ -40,6 +41,14 @@ pub struct Counters {
     pub sync_time: Histogram,
     /// Operations in each entry proposed on this node.
     pub batch_operations: Histogram,
+    /// Bytes of rows that the scrub has verified.
+    pub scrubbed_bytes: AtomicU64,
+    /// Passes of the scrub over all checkpoints.
+    pub scrub_passes: AtomicU64,
+    /// Times that a checkpoint was found to be damaged.
+    pub damage_found: AtomicU64,
+    /// Damaged checkpoints that were replaced.
+    pub rebuilds: AtomicU64,
 }
 
 impl Counters {
@@ -68,20 +77,10 @@ impl Default for Counters {
             apply_time: Histogram::of_durations(),
             sync_time: Histogram::of_durations(),
             batch_operations: Histogram::of_counts(),
+            scrubbed_bytes: AtomicU64::default(),
+            scrub_passes: AtomicU64::default(),
+            damage_found: AtomicU64::default(),
+            rebuilds: AtomicU64::default(),
         }
     }
-}
-
-/// Counts of the search for damaged data, since the node started.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct DamageCounters {
-    /// Bytes of rows that the scrub has verified.
-    pub scrubbed_bytes: AtomicU64,
-    /// Passes of the scrub over all checkpoints.
-    pub scrub_passes: AtomicU64,
-    /// Times that a checkpoint was found to be damaged.
-    pub damage_found: AtomicU64,
-    /// Damaged checkpoints that were replaced.
-    pub rebuilds: AtomicU64,
 }

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::admin::action::{Action, Actor, Done, Refused, decode_outcome};
-use crate::health::report::{Diagnosis, Report, UrgentFields};
+use crate::health::report::{Report, UrgentFields};
 use crate::membership::versions::Version;
 use crate::peer::outgoing::{Outbox, SocketWriter};
 use crate::peer::requests::{PendingRequests, RequestKind};
@@ -367,12 +367,12 @@ impl<S: StateMachine> Link<S> {
     }
 
     /// Queues a health report, if the member can be reached.
-    pub(crate) fn put_report(&self, report: &Report, diagnosis: &Diagnosis) {
+    pub(crate) fn put_report(&self, report: &Report) {
         if self.is_up() {
             // Both steps under one lock: `reported` must describe the report that is sent last.
             let mut reported = self.reported.lock();
-            *reported = (UrgentFields::new(&report.missing, &diagnosis.findings.behind), self.version());
-            self.outbox().report = Some(report.encode(diagnosis));
+            *reported = (UrgentFields::new(&report.missing, &report.behind), self.version());
+            self.outbox().report = Some(report.encode());
             self.wake.notify_one();
         }
     }

@@ -291,12 +291,12 @@ async fn serve<S: StateMachine>(
 }
 
 fn take_report<S: StateMachine>(state: &State<S>, from: u64, body: &[u8]) -> Result<(), Failure> {
-    let (report, diagnosis) = Report::decode(body)?;
+    let report = Report::decode(body)?;
     let version = parse(&report.build);
     if let Some(receive) = state.health.on_notes.get() {
         receive(&report.notes);
     }
-    state.on_report(from, report, diagnosis);
+    state.on_report(from, report);
     if let Some(link) = state.peers.links.get(from) {
         link.on_reported(version);
     }

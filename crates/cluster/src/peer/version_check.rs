@@ -47,7 +47,7 @@ pub(super) async fn read_until_report<S: StateMachine>(
             _ => return Err(Malformed.into()),
         }
     };
-    let (Report { build, .. }, _) = Report::decode(&report)?;
+    let build = Report::build_of(&report)?;
     if parse(&build) < OLDEST_SUPPORTED {
         if let Some(link) = state.peers.links.get(member.id) {
             link.unsupported.send_replace(Some(build.clone()));

@@ -4,8 +4,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::machine::StateMachine;
 use base::ShardId;
+use base::machine::StateMachine;
 use replica::Member;
 use replica::forming::{ClusterId, Plan, Proposal};
 use storage::StorageError;
@@ -20,7 +20,7 @@ use crate::driver::{Driver, RestartState, Start};
 use crate::errors::{NodeError, StartError};
 use crate::events::{Draft, Emitter, Events, Level, file as event_file};
 use crate::handle::Handle;
-use crate::health::alarms::Alarm;
+use crate::health::alarms::AlarmKind;
 use crate::health::disk::SpaceLimits;
 use crate::health::monitor::{AlarmMonitor, watch_members};
 use crate::http::view::About;
@@ -128,7 +128,7 @@ impl<S: StateMachine> Node<S> {
         greeting.cluster = (identity.cluster != 0).then_some(ClusterId(identity.cluster));
         let folder = directory.as_deref().map(DataDir::path);
         let state = Arc::new(State::new(&config, &identity, folder, greeting, events, undelivered, options));
-        state.health.alarms.set(Alarm::LogIncomplete, incomplete, clock.monotonic(), &state.events);
+        state.health.alarms.set(AlarmKind::LogIncomplete, incomplete, clock.monotonic(), &state.events);
         let peers = match (listener, &config.peers) {
             (Some(listener), Some(peers)) => {
                 let answer = |state, what, body| Box::pin(request_handler::answer(state, what, body)) as _;

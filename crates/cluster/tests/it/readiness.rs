@@ -75,7 +75,7 @@ async fn a_member_counts_only_after_it_has_caught_up() {
 async fn the_search_for_a_member_does_not_disturb_the_others() {
     let mut three = without_regular_reports().await;
     let (node, other) = (three.node(0).clone(), three.node(1).inspect().id);
-    let has_reported = || !node.inspect().members.observed.unreported.contains(&other);
+    let has_reported = || !node.inspect().unreported.contains(&other);
     eventually("the other has reported", has_reported).await;
     three.stop(2).await;
     let stopped = three.time.clock.monotonic();

@@ -3,24 +3,26 @@
 
 use std::collections::BTreeSet;
 
-use replica::observations::Findings;
-
-use crate::health::alarms::{Alarm, AlarmKind};
-use crate::health::report::{behind, is_late};
+use crate::health::alarms::AlarmKind;
+use crate::health::report::{Report, behind, is_late};
 use crate::http::view::inspection::Inspection;
 
 impl Inspection {
     /// Why the member `id` is behind, as the end of a sentence that begins with "the member is". The member knows
     /// whether it has caught up, and the leader of a shard knows whether it needs a snapshot.
     pub fn why_behind(&self, id: u64) -> Option<String> {
-        let (shards, followers) = (&self.members.observed.shards_behind, &self.members.observed.followers_behind);
+        let (shards, followers) = (&self.shards_behind, &self.followers_behind);
         let own = behind(self.id, &self.stage, self.last_turn, &self.shards, shards, followers, &self.progress);
         let reported =
-            self.findings_about(id).flat_map(|(from, findings)| findings.behind.iter().map(move |one| (from, one)));
+            self.reports_about(id).flat_map(|(from, report)| report.behind.iter().map(move |one| (from, one)));
         let known = own.iter().map(|one| (self.id, one)).chain(reported).filter(|(_, (member, _))| *member == id);
         // The leader's reason is the more exact one.
         let (_, (_, why)) = known.min_by_key(|(from, _)| *from == id)?;
-        Some(match self.members.observed.findings.get(&id).and_then(|findings| findings.snapshot_bytes) {
+        let refused_snapshot = match id == self.id {
+            true => self.refused_snapshot,
+            false => self.reports.get(&id).and_then(|(_, report)| report.refused_snapshot),
+        };
+        Some(match refused_snapshot {
             None => why.clone(),
             Some(bytes) => format!(
                 "{why}; the snapshot needs {} MiB of free disk space there, or an empty data directory",
@@ -31,35 +33,24 @@ impl Inspection {
 
     /// Why the cluster cannot rely on the member `id` although it is reachable.
     pub(crate) fn why_unfit(&self, id: u64) -> Option<String> {
-        let is_damaged = match id == self.id {
-            true => self.own_damage().is_some(),
-            false => self.findings_about(id).any(|(from, findings)| from == id && findings.damage.is_some()),
-        };
-        let connecting =
-            || self.members.observed.unreported.contains(&id).then(|| "not connected in both directions".into());
+        let is_damaged = (id == self.id || self.is_connected(id)) && self.alarm_of(id, AlarmKind::Damaged).is_some();
+        let connecting = || self.unreported.contains(&id).then(|| "not connected in both directions".into());
         let hung = self.hung_disk(id).map(|_| "its disk does not respond".into());
         let damaged = is_damaged.then(|| "its data is damaged".into());
-        let slow = || self.has_slow_disk(id).then(|| "its disk is slow".into());
-        let stalling = || self.alarm_of(id, Alarm::Stalling).map(|_| "it stalls on and off".into());
+        // Leaders keep little log for a member with a slow disk, so it can need a snapshot at any time.
+        let slow = || self.alarm_of(id, AlarmKind::SlowStorage).map(|_| "its disk is slow".into());
+        let stalling = || self.alarm_of(id, AlarmKind::Stalling).map(|_| "it stalls on and off".into());
         hung.or(damaged).or_else(|| self.why_behind(id)).or_else(slow).or_else(stalling).or_else(connecting)
-    }
-
-    /// Leaders keep little log for a member with a slow disk, so it can need a snapshot at any time.
-    fn has_slow_disk(&self, id: u64) -> bool {
-        match id == self.id {
-            true => self.alarms.iter().any(|(kind, ..)| *kind == AlarmKind::SlowStorage),
-            false => self.reports.get(&id).is_some_and(|(_, report)| report.has(AlarmKind::SlowStorage)),
-        }
     }
 
     /// The text of a member's alarm for a hung disk.
     pub(crate) fn hung_disk(&self, id: u64) -> Option<&String> {
-        self.alarm_of(id, Alarm::DiskHung)
+        self.alarm_of(id, AlarmKind::DiskHung)
     }
 
-    fn alarm_of(&self, id: u64, alarm: Alarm) -> Option<&String> {
-        let alarms = self.members.observed.alarms.get(&id)?;
-        alarms.iter().find(|(name, ..)| *name == alarm.name()).map(|(_, text, _)| text)
+    fn alarm_of(&self, id: u64, alarm: AlarmKind) -> Option<&String> {
+        let alarms = if id == self.id { &self.alarms } else { &self.reports.get(&id)?.1.alarms };
+        alarms.iter().find(|(kind, ..)| *kind == alarm).map(|(_, text, _)| text)
     }
 
     /// The pairs of members that are both reachable, but have no working connections with each other. Each pair has
@@ -110,11 +101,7 @@ impl Inspection {
     /// its undamaged data.
     pub(crate) fn avoidable_damage(&self) -> Option<String> {
         let has_substitute = || self.current_reporters().any(|id| self.is_fit(id));
-        self.own_damage().filter(|_| has_substitute()).cloned()
-    }
-
-    fn own_damage(&self) -> Option<&String> {
-        self.members.observed.findings.get(&self.id)?.damage.as_ref().map(|(text, _)| text)
+        self.alarm_of(self.id, AlarmKind::Damaged).filter(|_| has_substitute()).cloned()
     }
 
     fn is_connected(&self, id: u64) -> bool {
@@ -127,11 +114,11 @@ impl Inspection {
         recent.map(|(id, _)| *id).filter(|id| self.is_connected(*id))
     }
 
-    /// The findings that count for the member `id`. Its own count also when they are late: a stalled member has not
+    /// The reports that count for the member `id`. Its own counts also when it is late: a stalled member has not
     /// caught up in the meantime.
-    fn findings_about(&self, id: u64) -> impl Iterator<Item = (u64, &Findings)> {
+    fn reports_about(&self, id: u64) -> impl Iterator<Item = (u64, &Report)> {
         let own = (id != self.id && self.is_connected(id)).then_some(id);
         let reporters = self.current_reporters().filter(move |from| *from != id).chain(own);
-        reporters.filter_map(|from| Some((from, self.members.observed.findings.get(&from)?)))
+        reporters.filter_map(|from| Some((from, &self.reports.get(&from)?.1)))
     }
 }

@@ -4,7 +4,6 @@ use base::Millis;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::health::alarms::Alarm;
 use crate::health::report::is_late;
 use crate::http::view::inspection::Inspection;
 use crate::http::view::quorum::QuorumView;
@@ -108,18 +107,14 @@ impl Inspection {
     pub fn alarms(&self) -> Vec<AlarmView> {
         // The alarms in an outdated report may no longer be active.
         let recent = self.reports.iter().filter(|(_, (age, _))| !is_late(*age, self.report_interval));
-        let reported = recent.map(|(id, (age, report))| (*id, self.name_of(*id), &report.alarms, *age));
+        let reported = recent.map(|(id, (age, report))| (self.name_of(*id), &report.alarms, *age));
         let mut alarms = Vec::new();
-        for (id, member, of_kinds, age) in reported.chain([(self.id, self.name.clone(), &self.alarms, Millis(0))]) {
-            let active = Alarm::active(of_kinds, self.members.observed.findings.get(&id));
-            let active = active.map(|(alarm, text, since)| (alarm.name(), text, since));
-            let later = self.members.observed.alarms.get(&id).into_iter().flatten();
-            let later = later.map(|(name, text, since)| (*name, text, *since));
-            alarms.extend(active.chain(later).map(|(kind, text, since)| AlarmView {
-                kind,
+        for (member, active, age) in reported.chain([(self.name.clone(), &self.alarms, Millis(0))]) {
+            alarms.extend(active.iter().map(|(kind, text, since)| AlarmView {
+                kind: kind.name(),
                 member: member.clone(),
                 text: text.clone(),
-                since_ms: (since + age).0,
+                since_ms: (*since + age).0,
             }));
         }
         alarms.sort_by(|a, b| (a.kind, &a.member).cmp(&(b.kind, &b.member)));

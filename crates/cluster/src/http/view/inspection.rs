@@ -1,6 +1,6 @@
 //! What a node knows about its cluster at one moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -47,8 +47,18 @@ pub struct Inspection {
     pub shards: Vec<ShardStatus>,
     /// Replication progress of the members, for each group that this node leads.
     pub progress: BTreeMap<ShardId, Vec<Progress>>,
-    /// The members of group 0, as of the last entry applied on this node, with what it has observed about them.
+    /// The members of group 0, as of the last entry applied on this node.
     pub members: Members,
+    /// Members that have sent no report on their current connection. Their last one may be that of an earlier process.
+    pub unreported: BTreeSet<u64>,
+    /// The shards in which this node is behind.
+    pub shards_behind: BTreeSet<ShardId>,
+    /// The members that lag in a shard that this node leads, each with that shard.
+    pub followers_behind: BTreeSet<(u64, ShardId)>,
+    /// The disk space that the last offered snapshot needs, in bytes, if this node lacked it.
+    pub refused_snapshot: Option<u64>,
+    /// Whether this node's memory is almost full, although a majority of the voters needs far less.
+    pub is_bloated: bool,
     /// Connection state by member id.
     pub contacts: BTreeMap<u64, Contact>,
     /// Connection problems by member id.
@@ -57,7 +67,7 @@ pub struct Inspection {
     pub reports: BTreeMap<u64, (Millis, Report)>,
     /// Interval between health reports.
     pub report_interval: Millis,
-    /// This node's active alarms that have a kind: kind, text and age. [`Inspection::alarms`] lists all alarms.
+    /// This node's active alarms: kind, text and age. [`Inspection::alarms`] lists those of all members.
     pub alarms: Vec<(AlarmKind, String, Millis)>,
     /// Free space on this node's disk, in bytes.
     pub free_bytes: Option<u64>,
@@ -108,6 +118,11 @@ impl Inspection {
             shards: Vec::new(),
             progress: BTreeMap::new(),
             members: Members::default(),
+            unreported: BTreeSet::new(),
+            shards_behind: BTreeSet::new(),
+            followers_behind: BTreeSet::new(),
+            refused_snapshot: None,
+            is_bloated: false,
             contacts: BTreeMap::new(),
             troubles: BTreeMap::new(),
             reports: BTreeMap::new(),

@@ -14,7 +14,6 @@ use crate::status::{Cluster, Contact, Stage, Trouble};
 use base::{Incarnation, Index, Term};
 use replica::Member;
 use replica::forming::ClusterId;
-use replica::observations::Findings;
 
 fn member(id: u64, name: &str) -> Member {
     Member { id, name: name.into(), peer: format!("{name}:7000"), url: format!("http://{name}:8080") }
@@ -76,7 +75,7 @@ fn cluster_of_three(leader: u64, heard: [Option<u64>; 2]) -> Inspection {
         last_turn: Millis(0),
         last_election: None,
         provider: "sqlite".into(),
-        about: Arc::default(),
+        ..Inspection::new("a")
     }
 }
 
@@ -100,9 +99,8 @@ fn a_member_that_catches_up_is_not_ready() {
     assert_eq!(lag(1, 10_002, 60_000), "ok");
 }
 
-fn report(inspection: &mut Inspection, from: u64, findings: Findings) {
-    inspection.reports.insert(from, (Millis(10), Report::default()));
-    inspection.members.observed.findings.insert(from, findings);
+fn report(inspection: &mut Inspection, from: u64, report: Report) {
+    inspection.reports.insert(from, (Millis(10), report));
 }
 
 fn failed_checks(inspection: &Inspection) -> Vec<String> {
@@ -114,12 +112,12 @@ fn failed_checks(inspection: &Inspection) -> Vec<String> {
 #[test]
 fn a_member_that_has_not_caught_up_does_not_count() {
     let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
-    inspection.members.observed.shards_behind.insert(ShardId(0));
+    inspection.shards_behind.insert(ShardId(0));
     assert_eq!(failed_checks(&inspection), ["lag: not caught up in shard 0"]);
     assert_eq!(inspection.health().reasons, ["a: reachable, but not caught up in shard 0"]);
     assert_eq!(inspection.quorum().summary, "3 of 3 voters reachable (1 not ready), 2 required; no fault tolerance");
     assert_eq!([1, 2, 3].map(|id| inspection.is_fit(id)), [false, true, true]);
-    inspection.members.observed.unreported.insert(3);
+    inspection.unreported.insert(3);
     assert!(!inspection.is_fit(3), "it may have just started");
 }
 
@@ -127,11 +125,11 @@ fn a_member_that_has_not_caught_up_does_not_count() {
 #[test]
 fn what_a_node_observes_counts_too() {
     let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
-    report(&mut inspection, 3, Findings::default());
-    inspection.members.observed.followers_behind.insert((3, ShardId(0)));
+    report(&mut inspection, 3, Report::default());
+    inspection.followers_behind.insert((3, ShardId(0)));
     assert_eq!(inspection.health().reasons, ["c: reachable, but not caught up in shard 0"]);
     assert_eq!(inspection.quorum().failure_tolerance, 0);
-    inspection.members.observed.is_bloated = true;
+    inspection.is_bloated = true;
     assert!(matches!(&failed_checks(&inspection)[..], [check] if check.starts_with("memory: ")));
 }
 
@@ -140,10 +138,9 @@ fn what_a_node_observes_counts_too() {
 fn a_late_report_does_not_make_a_member_fit() {
     let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
     let behind = vec![(3, "not caught up in shard 0".into())];
-    report(&mut inspection, 3, Findings { behind, ..Findings::default() });
-    inspection.reports.insert(3, (Millis(60_000), Report::default()));
+    inspection.reports.insert(3, (Millis(60_000), Report { behind, ..Report::default() }));
     assert!(!inspection.is_fit(3));
-    report(&mut inspection, 3, Findings::default());
+    report(&mut inspection, 3, Report::default());
     assert!(inspection.is_fit(3));
 }
 
@@ -151,14 +148,14 @@ fn a_late_report_does_not_make_a_member_fit() {
 #[test]
 fn a_member_without_space_for_a_snapshot_says_so() {
     let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
-    let refused = Findings { snapshot_bytes: Some(70 << 20), ..Findings::default() };
+    let refused = Report { refused_snapshot: Some(70 << 20), ..Report::default() };
     report(&mut inspection, 3, refused.clone());
     assert!(inspection.is_fit(3));
-    report(&mut inspection, 3, Findings { behind: vec![(3, "not caught up in shard 0".into())], ..refused });
+    report(&mut inspection, 3, Report { behind: vec![(3, "not caught up in shard 0".into())], ..refused });
     assert!(inspection.why_behind(3).unwrap().contains("needs 70 MiB of free disk space"));
 }
 
-/// Goal: every node knows from the leader that a member needs a snapshot, also if that member is too old to say so.
+/// Goal: every node knows from the leader that a member needs a snapshot, also if that member has not said so.
 #[test]
 fn the_leader_names_the_members_that_need_a_snapshot() {
     let mut leader = cluster_of_three(1, [Some(10), Some(10)]);
@@ -176,8 +173,8 @@ fn the_leader_names_the_members_that_need_a_snapshot() {
     let why = "waiting for a snapshot of shard 0";
     assert_eq!(leader.health().reasons, [format!("c: reachable, but {why}")]);
     let mut follower = cluster_of_three(2, [Some(10), Some(10)]);
-    follower.members.observed.shards_behind.insert(ShardId(0));
-    report(&mut follower, 2, Findings { behind: vec![(1, why.into()), (3, why.into())], ..Findings::default() });
+    follower.shards_behind.insert(ShardId(0));
+    report(&mut follower, 2, Report { behind: vec![(1, why.into()), (3, why.into())], ..Report::default() });
     assert_eq!((failed_checks(&follower), follower.is_fit(3)), (vec![format!("lag: {why}")], false));
     follower.contacts.insert(2, Contact::default());
     assert!(follower.is_fit(3), "a former leader cannot take its report back");
@@ -187,16 +184,16 @@ fn the_leader_names_the_members_that_need_a_snapshot() {
 #[test]
 fn a_damaged_member_is_ready_only_without_a_substitute() {
     let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
-    let damaged = Findings { damage: Some(("a row is damaged".to_owned(), Millis(0))), ..Findings::default() };
-    inspection.members.observed.findings.insert(1, damaged.clone());
+    inspection.alarms = vec![(AlarmKind::Damaged, "a row is damaged".to_owned(), Millis(0))];
+    let damaged = Report { alarms: inspection.alarms.clone(), ..Report::default() };
     report(&mut inspection, 2, damaged);
     let alarms: Vec<_> = inspection.alarms().into_iter().map(|alarm| (alarm.kind, alarm.member)).collect();
     assert_eq!(alarms, [("data-damaged", "a".into()), ("data-damaged", "b".into())]);
     assert!(failed_checks(&inspection).is_empty());
     let behind = vec![(3, "waiting for a snapshot of shard 0".into())];
-    report(&mut inspection, 3, Findings { behind, ..Findings::default() });
+    report(&mut inspection, 3, Report { behind, ..Report::default() });
     assert!(failed_checks(&inspection).is_empty(), "a member that is behind is no substitute");
-    report(&mut inspection, 3, Findings::default());
+    report(&mut inspection, 3, Report::default());
     assert_eq!(failed_checks(&inspection), ["storage: a row is damaged"]);
     assert_eq!([1, 2, 3].map(|id| inspection.is_fit(id)), [false, false, true]);
     assert_eq!(inspection.nodes().nodes[1].message, "reachable, but its data is damaged");
@@ -222,13 +219,13 @@ fn a_member_that_is_reached_one_way_is_not_present() {
 #[test]
 fn a_member_that_makes_no_progress_does_not_count() {
     let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
-    let hung = vec![("disk-hung", "a write has not returned".to_owned(), Millis(0))];
-    report(&mut inspection, 3, Findings::default());
-    inspection.members.observed.alarms.insert(3, hung.clone());
+    let hung = vec![(AlarmKind::DiskHung, "a write has not returned".to_owned(), Millis(0))];
+    report(&mut inspection, 3, Report { alarms: hung.clone(), ..Report::default() });
     let reasons = ["c: reachable, but its disk does not respond", "c: disk-hung: a write has not returned"];
     assert_eq!(inspection.health().reasons, reasons);
     assert_eq!((inspection.reliable(Some(2)), inspection.quorum().failure_tolerance), ([1].into(), 0));
-    inspection.members.observed.alarms = BTreeMap::from([(1, hung)]);
+    report(&mut inspection, 3, Report::default());
+    inspection.alarms = hung;
     inspection.last_turn = Millis(2_001);
     let failed = ["storage: a write has not returned", "lag: blocked: its main loop does not run"];
     assert_eq!(failed_checks(&inspection), failed);
@@ -261,7 +258,7 @@ fn the_links_between_the_remaining_voters_count() {
     assert_eq!(leader.health().reasons, reasons);
 
     let mut started = cluster_of_three(2, [Some(10), None]);
-    report(&mut started, 2, Findings::default());
+    report(&mut started, 2, Report::default());
     assert_eq!(failed_checks(&started), ["contact: no contact with c yet, although the leader reaches it"]);
     started.reports.insert(2, leader.reports[&2].clone());
     assert!(failed_checks(&started).is_empty(), "c is down");

@@ -8,7 +8,7 @@ use replica::{Member, Operations};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::health::report::{Diagnosis, Report};
+use crate::health::report::Report;
 use crate::membership::admission::AdmissionRequest;
 use crate::peer::connection::refused;
 use crate::peer::wire::{FrameReader, Frames, Hello, Kind, PROTOCOL};
@@ -77,7 +77,7 @@ impl PlayedMember {
                 body.put_varint(wait);
                 operations.encode(body);
             });
-            frames.put(Kind::Report, |body| body.extend(report.encode(&Diagnosis::default())));
+            frames.put(Kind::Report, |body| body.extend(report.encode()));
         })
         .await
     }
