@@ -212,7 +212,7 @@ pub struct Won {
     pub previous: u64,
 }
 
-/// The cause of a campaign. Earlier releases fix these variants, so an early election has none of its own.
+/// The cause of a campaign. Election records store these variants, and an early election has none of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The node did not hear from a leader.

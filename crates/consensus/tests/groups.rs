@@ -1030,7 +1030,7 @@ fn one_follower_deposes_no_leader() {
     assert!(cluster.members.iter().all(|member| !member.group.is_contested()));
 }
 
-/// Goal: a candidate that would claim a lease at once, as one of an older release, gets no early vote.
+/// Goal: a candidate that would claim a lease at once gets no early vote.
 #[test]
 fn an_ordinary_candidate_gets_no_early_vote() {
     let (mut cluster, old) = led(1, 3);

@@ -254,7 +254,7 @@ mod tests {
             "raftAddr": format!("{name}:7000"),
             "httpAddr": format!("{name}:8080"), "publicUrl": format!("http://{name}:8080"), "healthy": healthy,
             "lastContactMs": 12, "term": 8, "matchIndex": 5, "appliedIndex": null, "lag": 0, "groupsLed": [0, 2],
-            "build": "0.1.0", "uptimeMs": 61_000, "message": "not heard of for 12 s",
+            "build": "1.2.3", "uptimeMs": 61_000, "message": "not heard of for 12 s",
         })
     }
 
@@ -292,9 +292,9 @@ mod tests {
             };
             ["node-a", "node-b"].into_iter().zip(builds).map(node).collect()
         };
-        let expected = "Node    Build  Protocol\nnode-a  0.1.0  1\nnode-b  -      1";
-        assert_eq!(versions(&nodes(["0.1.0", ""])), (expected.into(), true));
-        assert!(!versions(&nodes(["0.1.0", "0.2.0"])).1);
+        let expected = "Node    Build  Protocol\nnode-a  1.2.3  1\nnode-b  -      1";
+        assert_eq!(versions(&nodes(["1.2.3", ""])), (expected.into(), true));
+        assert!(!versions(&nodes(["1.2.3", "1.3.0"])).1);
     }
 
     /// Goal: the order of the columns is fixed, each is as wide as its longest cell, and the last line shows the state
@@ -304,8 +304,8 @@ mod tests {
         let nodes = [member("node-a", "failed", false), member("node-b", "leader", true)];
         let expected = "\
 Node    Address      Status  Type    Build  Protocol  DC   Role    Voter  Term  Lag  Health  Message
-node-a  node-a:7000  failed  server  0.1.0  1         dc1  -       true   8     0    down    not heard of for 12 s
-node-b  node-b:7000  alive   server  0.1.0  1         dc1  leader  true   8     0    ok
+node-a  node-a:7000  failed  server  1.2.3  1         dc1  -       true   8     0    down    not heard of for 12 s
+node-b  node-b:7000  alive   server  1.2.3  1         dc1  leader  true   8     0    ok
 cluster unavailable: in words";
         assert_eq!(printed(&nodes, 1, false), expected);
         assert!(printed(&nodes, 2, false).ends_with("cluster degraded: in words"));

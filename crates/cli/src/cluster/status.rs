@@ -138,12 +138,12 @@ mod tests {
         let peer = json!({ "name": "node-b", "match": 12, "next": 13, "lag": 0, "state": "replicating",
             "lastContactMs": 3, "rttMs": 0.5 });
         let status = json!({ "name": "node-a", "role": "leader", "term": 8, "stage": "running", "uptimeMs": 61_000,
-            "build": "0.1.0", "storage": "sqlite", "durability": "fsync", "leader": { "name": "node-a" },
+            "build": "1.2.3", "storage": "sqlite", "durability": "fsync", "leader": { "name": "node-a" },
             "groups": [group], "peers": [peer] });
         let expected = "\
 cluster degraded: 2 of 3
   node-c: not heard of
-node-a is leader in term 8; leader node-a; running; up 61 s; codeq 0.1.0, sqlite (fsync)
+node-a is leader in term 8; leader node-a; running; up 61 s; codeq 1.2.3, sqlite (fsync)
 Shard  Role    Leader  Term  Last  Commit  Applied  Checkpoint  Pending
 0      leader  node-a  8     12    12      11       5           1";
         assert_eq!(render(&health, &status, false), expected);

@@ -153,12 +153,12 @@ pub(crate) fn check_certificate(facts: Option<&Facts>, hello: &Hello) -> Result<
 const IS_PEER: &[u8] = b"codeq peer";
 pub(crate) const HAS_TOKEN: &[u8] = b"codeq join token";
 
-/// The start of the nonce of a node that requires a proof. Earlier releases refuse a hello with a further field, and
-/// accept any nonce. 96 random bits remain.
+/// The start of the nonce of a node that requires a proof. A hello has no field for that, and members refuse one with
+/// an additional field. 96 random bits remain.
 const REQUIRES_PROOF: [u8; 4] = *b"auth";
 
 impl Hello {
-    /// Whether the sender says that it has a cluster secret. Releases before 0.5 never do.
+    /// Whether the sender says that it has a cluster secret.
     pub(crate) fn announces_secret(&self) -> bool {
         self.nonce.starts_with(&REQUIRES_PROOF)
     }

@@ -71,7 +71,7 @@ pub(crate) struct Link<S: StateMachine> {
     is_unreached: AtomicBool,
     /// The version in the member's last health report. `None`: it has sent none on its current connection.
     version: Mutex<Option<Version>>,
-    /// The member's last reported version, such as `0.1.0`, if this node refuses it.
+    /// The member's last reported version, if this node refuses it.
     pub(crate) unsupported: watch::Sender<Option<String>>,
     /// What the last health report to the member said, and `version` at that time.
     reported: Mutex<(UrgentFields, Option<Version>)>,

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use base::Index;
 
-    /// Goal: member 3 of version 0.4 gets its snapshot from member 2 only if that one is not later and has caught up.
+    /// Goal: member 3 of version 0.6 gets its snapshot from member 2 only if that one is not later and has caught up.
     #[test]
     fn the_sender_is_a_current_voter_that_is_not_later_than_the_receiver() {
         let member = |id: u64, matched: u64| Progress {
@@ -80,9 +80,9 @@ mod tests {
         };
         let chosen = |version: Option<Version>, matched: u64| {
             let progress = vec![member(1, 1_000), member(2, matched), member(3, 0)];
-            sender(1, 3, progress, |id| if id == 2 { version } else { Some((0, 4)) })
+            sender(1, 3, progress, |id| if id == 2 { version } else { Some((0, 6)) })
         };
-        assert_eq!([chosen(Some((0, 4)), 990), chosen(Some((0, 3)), 1_000)], [Some(2); 2]);
-        assert_eq!([chosen(Some((0, 5)), 1_000), chosen(None, 1_000), chosen(Some((0, 4)), 500)], [None; 3]);
+        assert_eq!([chosen(Some((0, 6)), 990), chosen(Some((0, 6)), 1_000)], [Some(2); 2]);
+        assert_eq!([chosen(Some((0, 7)), 1_000), chosen(None, 1_000), chosen(Some((0, 6)), 500)], [None; 3]);
     }
 }

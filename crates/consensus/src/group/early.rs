@@ -5,8 +5,8 @@
 //! - All followers campaign at once, and the pre-vote orders them: by their logs, then by a rank that differs between
 //!   shards and terms. A follower yields to a better one, so the votes do not split.
 //! - The leader may be alive behind a firewall, and trust its lease for an election timeout. So requests for early
-//!   votes carry a mark, and a member that has seen one claims no lease for that time. Candidates without the mark,
-//!   such as those of older releases, get no vote before the timeout.
+//!   votes carry a mark, and a member that has seen one claims no lease for that time. Candidates without the mark
+//!   get no vote before the timeout.
 
 use base::rng::mix_all;
 use raft::StateRole;

@@ -15,7 +15,7 @@ const ORDERS_MAX: usize = 1_000;
 /// Time for which an order lasts, in milliseconds. A process learns of it only when it has a free slot.
 const LASTS_MS: u64 = 24 * 3_600_000;
 
-/// The start of an order's line in a health report. Earlier versions skip these lines.
+/// The start of an order's line in a health report.
 const PREFIX: &[u8] = b"drain ";
 
 /// One start of a process.

@@ -27,7 +27,7 @@ const WORKERS_MAX: usize = 10_000;
 /// Time after its last request for which a worker is listed, in milliseconds.
 const KEPT_MS: u64 = 3_600_000;
 
-/// The last line of a health report that has no room for all workers. Earlier versions skip it.
+/// The last line of a health report that has no room for all workers.
 const CUT: &[u8] = b"cut\n";
 
 /// Maximum length of the name of a program.
@@ -379,7 +379,7 @@ mod tests {
             let (host, run) = (&format!("mail-worker-7c9d8f6b54-{number:05}"), &format!("{number:032}"));
             let process = Process { tenant: &tenant, name: &name, instance: &format!("{host}:1") };
             let profile = Profile { host, slots: 8, run };
-            workers.on_claim(process, "codeq-python/0.3.0", profile, &["mail.welcome", "mail.invoice", "sms"]);
+            workers.on_claim(process, "codeq-python/1.2.3", profile, &["mail.welcome", "mail.invoice", "sms"]);
             workers.drains.order(Run { id: run, instance: process.instance, tenant: &tenant });
         }
         let notes = workers.notes();
