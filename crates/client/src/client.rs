@@ -91,6 +91,7 @@ impl Client {
     ///
     /// # Errors
     /// `Error::Unavailable` if no server answers, `Error::Unknown` if the request may have had an effect.
+    #[doc(hidden)]
     pub async fn first_answer(&self, request: AnyRequest) -> Result<Answer, Error> {
         let (call, shared) = (self.prepared(request)?, &*self.shared);
         let longest = self.timeout() + call.wait;
@@ -104,6 +105,7 @@ impl Client {
     ///
     /// # Errors
     /// `Error::Unavailable` if no server answers, `Error::Unknown` if the request may have had an effect.
+    #[doc(hidden)]
     pub async fn stream(&self, request: AnyRequest) -> Result<Pieces, Error> {
         let (call, shared) = (self.prepared(request)?, &*self.shared);
         self.first(call.repeat, async |endpoint| {
@@ -118,6 +120,7 @@ impl Client {
     ///
     /// # Errors
     /// `Error::Unavailable` if no server accepts a connection, `Error::Unknown` if the request may have had an effect.
+    #[doc(hidden)]
     pub async fn upload<B: Upload>(&self, request: AnyRequest, body: B) -> Result<Answer, Error> {
         let (call, shared) = (self.prepared(request)?, &*self.shared);
         let request = self.with_token(&call.request).map_err(|failure| Error::unanswered(failure.text()))?;

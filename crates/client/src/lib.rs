@@ -25,9 +25,8 @@
 //! probes it first unless that answer is recent. If that server is silent, unreachable or cannot accept the call, the
 //! client tries the next one.
 //!
-//! **Other routes.** [`Client::send`] calls a route that has no method here. [`Client::first_answer`] returns the
-//! answer of the first reachable server, whatever its status. [`Client::stream`] reads a response body in pieces, and
-//! [`Client::upload`] streams a request body. `unix:PATH` addresses a server on the same machine by its socket.
+//! **Other routes.** [`Client::send`] calls a route that has no method here. `unix:PATH` addresses a server on the
+//! same machine by its socket.
 //!
 //! **Streams.** [`Client::create_all`], producers and workers use gRPC streams if the server offers them, else HTTP.
 //! The results are the same.
@@ -84,18 +83,23 @@ mod webhooks;
 mod worker;
 
 pub use api::Code;
-pub use api::v1::{TenantLimits as TenantPolicy, TenantQuota, Topic as VersionedPolicy, TopicBackoff, TopicLease, TopicLimits as QueueLimits, TopicPolicy as QueuePolicy, TopicRetention};
+pub use api::v1::{
+    TenantLimits as TenantPolicy, TenantQuota, Topic as VersionedPolicy, TopicBackoff, TopicLease,
+    TopicLimits as QueueLimits, TopicPolicy as QueuePolicy, TopicRetention,
+};
 pub use artifact::{Artifact, NewArtifact};
-pub use batch_repair::NameOrNumber;
-pub use batch_state::{Batch, BatchCallback, BatchCounts, BatchHold, BatchState};
 pub use batch_lists::{BatchFilter, BatchMember};
+pub use batch_repair::NameOrNumber;
 pub use batch_results::{BatchResult, ResultsOf};
+pub use batch_state::{Batch, BatchCallback, BatchCounts, BatchHold, BatchState};
 pub use batches::{BatchTask, BatchTaskState, IfFailed, NewBatch, OnRedrive, WhenFull};
 pub use builder::Builder;
 pub use bulk::{Bulk, Operation, OperationHold, OperationState};
 pub use children::Children;
 pub use client::Client;
-pub use connection::{Answer, Pieces, Upload};
+pub use connection::Answer;
+#[doc(hidden)]
+pub use connection::{Pieces, Upload};
 pub use error::{Error, Problem};
 pub use events::{Event, EventFilter, Events};
 pub use filter::TaskFilter;

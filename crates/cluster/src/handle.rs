@@ -122,17 +122,20 @@ impl<S: StateMachine> Handle<S> {
     }
 
     /// How far this node's clock is ahead of [`Handle::time`] in milliseconds. 0 while it agrees with the majority.
+    #[doc(hidden)]
     pub fn clock_ahead(&self) -> i64 {
         self.state.clock_ahead()
     }
 
     /// How far the schedule clock is ahead of [`Handle::time`] in milliseconds: the largest difference among the shards
     /// that this node leads.
+    #[doc(hidden)]
     pub fn schedule_ahead(&self) -> Option<i64> {
         self.state.health.observed.lock().schedule_ahead
     }
 
     /// The name of a member that is short of disk space, so that new tasks must be refused; `None`: no such member.
+    #[doc(hidden)]
     pub fn lacks_room(&self) -> Option<String> {
         // Called for every new task.
         if !self.state.health.lacks_room.load(Ordering::Relaxed) {
@@ -142,6 +145,7 @@ impl<S: StateMachine> Handle<S> {
     }
 
     /// The free space and the size of the disk at the last check, in bytes. `None`: the node has no data directory.
+    #[doc(hidden)]
     pub fn disk_space(&self) -> Option<(u64, u64)> {
         let space = *self.state.health.space.lock();
         (space.total > 0).then_some((space.free, space.total))
@@ -149,70 +153,83 @@ impl<S: StateMachine> Handle<S> {
 
     /// Tells the node how many bytes of its memory budget are in use. It raises the alarm `memory-low` above 60 %, and
     /// `memory-critical` above 70 %. Each clears 5 % of the budget below its limit.
+    #[doc(hidden)]
     pub fn set_memory(&self, used: u64, budget: u64) {
         check_memory(&self.state, Memory { used, budget });
     }
 
     /// Sets how many bytes of memory and of disk space the work that the node has accepted will still need. They
     /// count as used for `space-low` and for the alarms of memory.
+    #[doc(hidden)]
     pub fn reserve(&self, memory: u64, disk: u64) {
         self.state.health.reserved_memory.store(memory, Ordering::Relaxed);
         self.state.health.reserved_disk.store(disk, Ordering::Relaxed);
     }
 
     /// Sets how many bytes of the [reserved](Handle::reserve) disk space are for rows that the checkpoints lack.
+    #[doc(hidden)]
     pub fn set_unsaved_bytes(&self, bytes: u64) {
         self.state.health.unsaved_disk.store(bytes, Ordering::Relaxed);
     }
 
     /// Sets how many bytes of disk space accepted work will probably need beyond its reserve. They count as used for
     /// `space-low`, but not for the [`Overdraft`].
+    #[doc(hidden)]
     pub fn expect_disk_use(&self, bytes: u64) {
         self.state.health.expected_disk.store(bytes, Ordering::Relaxed);
     }
 
     /// The free space of the disk at the last check that is not [reserved](Handle::reserve), in bytes.
+    #[doc(hidden)]
     pub fn unreserved_disk_space(&self) -> u64 {
         self.state.health.space.lock().free.saturating_sub(self.state.health.reserved_disk.load(Ordering::Relaxed))
     }
 
     /// How far the disks have passed their limit, while [`Handle::lacks_room`] names a member.
+    #[doc(hidden)]
     pub fn disk_overdraft(&self) -> Option<Overdraft> {
         self.lacks_room().map(|_| self.state.disk_overdraft())
     }
 
     /// How far the memory has passed its limit, while [`Handle::lacks_memory`] names a member.
+    #[doc(hidden)]
     pub fn memory_overdraft(&self) -> Option<Overdraft> {
         self.state.who_lacks_memory().map(|id| self.state.memory_overdraft(id))
     }
 
     /// Whether this node's disk has less than half of the free space that its log and its checkpoints need.
+    #[doc(hidden)]
     pub fn is_disk_exhausted(&self) -> bool {
         self.disk_space().is_some_and(|(free, total)| free < self.state.health.floor(total) / 2)
     }
 
     /// The size of SQLite's logs at the last check, in bytes. They grow while a reader keeps a transaction open.
+    #[doc(hidden)]
     pub fn sqlite_log_bytes(&self) -> u64 {
         self.state.health.sqlite_log_bytes.load(Ordering::Relaxed)
     }
 
     /// The memory in use at the last call of [`Handle::set_memory`], in bytes.
+    #[doc(hidden)]
     pub fn memory_used(&self) -> Option<u64> {
         self.state.health.memory()
     }
 
     /// The budget of the last call of [`Handle::set_memory`], in bytes.
+    #[doc(hidden)]
     pub fn memory_budget(&self) -> Option<u64> {
         Some(self.state.health.memory_budget.load(Ordering::Relaxed)).filter(|budget| *budget > 0)
     }
 
     /// The name of a member with the alarm `memory-critical`, so that operations which add state must be refused;
     /// `None`: no such member.
+    #[doc(hidden)]
     pub fn lacks_memory(&self) -> Option<String> {
         self.state.who_lacks_memory().map(|id| self.name_or_own(id))
     }
 
     /// Whether this node has the alarm `memory-critical`, although a majority of the voters needs far less memory.
+    #[doc(hidden)]
     pub fn is_bloated(&self) -> bool {
         self.state.is_bloated()
     }
@@ -260,7 +277,11 @@ impl<S: StateMachine> Handle<S> {
             shards,
             progress,
             members,
-unreported, shards_behind, followers_behind, refused_snapshot, is_bloated,
+            unreported,
+            shards_behind,
+            followers_behind,
+            refused_snapshot,
+            is_bloated,
             reports: self.state.reports(),
             report_interval: self.state.peers.config.health_interval,
             zone: self.state.peers.config.zone.clone(),
@@ -348,17 +369,20 @@ unreported, shards_behind, followers_behind, refused_snapshot, is_bloated,
     }
 
     /// Returns the last `max` events after number `after` that match `wanted`, oldest first.
+    #[doc(hidden)]
     pub fn events(&self, after: u64, max: usize, wanted: impl Fn(&Event) -> bool) -> Vec<Arc<Event>> {
         self.state.events.after(after, max, wanted)
     }
 
     /// Returns the events of all nodes after `after`, a reading of the hybrid logical clock, as far as the nodes have
     /// kept them, in one order; and the names of the nodes that did not answer within a second.
+    #[doc(hidden)]
     pub async fn collect_events(&self, after: u64) -> (Vec<Event>, Vec<String>) {
         self.collect_events_behind(&Cursor::from(after)).await
     }
 
     /// Like [`Handle::collect_events`], but with a start for each node.
+    #[doc(hidden)]
     pub async fn collect_events_behind(&self, cursor: &Cursor) -> (Vec<Event>, Vec<String>) {
         let (mut events, missing) = collect(&self.state, cursor).await;
         let own = self.state.events.later(cursor.of(self.state.me));
@@ -367,11 +391,13 @@ unreported, shards_behind, followers_behind, refused_snapshot, is_bloated,
     }
 
     /// Logs an operator's action as an event.
+    #[doc(hidden)]
     pub fn tell_action(&self, action: &AdminAction<'_>) {
         self.tell_action_with(action, &[]);
     }
 
     /// Like [`Handle::tell_action`], with further fields of the event.
+    #[doc(hidden)]
     pub fn tell_action_with(&self, action: &AdminAction<'_>, fields: &[(&'static str, &str)]) {
         let AdminAction { who, from, action, target, result } = *action;
         let draft =
@@ -382,11 +408,13 @@ unreported, shards_behind, followers_behind, refused_snapshot, is_bloated,
     }
 
     /// Events that were kept in memory only, because their file was too slow.
+    #[doc(hidden)]
     pub fn events_lost(&self) -> u64 {
         self.state.events.lost()
     }
 
     /// Notifies of new events, with the number of the last one.
+    #[doc(hidden)]
     pub fn event_changes(&self) -> watch::Receiver<u64> {
         self.state.events.changes()
     }

@@ -56,6 +56,7 @@ impl Read for Bundle {
 
 impl<S: StateMachine> Handle<S> {
     /// Sets the function that returns this node's diagnostics. Only the first call has an effect.
+    #[doc(hidden)]
     pub fn describe_with(
         &self,
         describe: impl Fn() -> Pin<Box<dyn Future<Output = Parts> + Send>> + Send + Sync + 'static,
@@ -66,6 +67,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// Sets the function that returns this node's page `/cluster/status` for other members. An empty page means no
     /// answer. Only the first call has an effect.
+    #[doc(hidden)]
     pub fn show_status_with(&self, page: impl Fn() -> Vec<u8> + Send + Sync + 'static) {
         // An error means that a function is set already.
         let _ = self.state.admin.status_page.set(Box::new(page));
@@ -74,6 +76,7 @@ impl<S: StateMachine> Handle<S> {
     /// Sets the function that returns what the application tells the other members in each health report, at most
     /// [`NOTES_BYTES_MAX`](crate::NOTES_BYTES_MAX) bytes. They find it in
     /// [`Inspection::reports`](crate::view::Inspection::reports). Only the first call has an effect.
+    #[doc(hidden)]
     pub fn report_with(&self, notes: impl Fn() -> Vec<u8> + Send + Sync + 'static) {
         // An error means that a function is set already.
         let _ = self.state.health.notes.set(Box::new(notes));
@@ -81,12 +84,14 @@ impl<S: StateMachine> Handle<S> {
 
     /// Sets the function that receives the notes of each health report of another member. It must return quickly. Only
     /// the first call has an effect.
+    #[doc(hidden)]
     pub fn on_notes(&self, receive: impl Fn(&[u8]) + Send + Sync + 'static) {
         // An error means that a function is set already.
         let _ = self.state.health.on_notes.set(Box::new(receive));
     }
 
     /// Sends a health report with the current notes to every connected member, before the next one is due.
+    #[doc(hidden)]
     pub fn report_now(&self) {
         report_to_all(&self.state);
     }
@@ -96,6 +101,7 @@ impl<S: StateMachine> Handle<S> {
     ///
     /// # Errors
     /// The user lacks the permission, or a part's name is too long.
+    #[doc(hidden)]
     pub async fn bundle(&self, more: Parts) -> Result<Bundle, NoBackup> {
         self.actor.check(Right::Administer).map_err(|refused| NoBackup::NotAllowed(refused.to_string()))?;
         let mut who = Vec::new();
