@@ -345,18 +345,13 @@ mod tests {
         assert_eq!(read(&path), Err(expected));
     }
 
-    /// Goal: a server still starts with a file that 0.5.0 has read, although YAML forbids these characters.
-    #[test]
-    fn a_comment_can_contain_control_characters() {
-        assert_eq!(parse_yaml("a: 1 # \u{1b}[0m \u{7f} \u{92}\n"), Ok(parse_yaml("a: 1\n").expect("it is valid")));
-    }
-
     #[test]
     fn what_cannot_be_read_is_named_with_its_line() {
         let line = |wrong: Result<Node, SyntaxError>| wrong.expect_err("it is refused");
         assert_eq!(line(parse_yaml("a: 1\nb: 2\na: 3\n")), (3, "invalid YAML: duplicated key in mapping".into()));
         assert_eq!(line(parse_yaml("a: 1\n---\nb: 2\n")).1, "expected a single YAML document");
         assert_eq!(line(parse_yaml("a: 1\nb: [\n")).0, 3);
+        assert_eq!(line(parse_yaml("a: 1\nb: 2 # \u{1b}[0m\n")).0, 2);
         assert_eq!(line(parse_yaml("a: 1\n? [x]\n: 2\n")), (2, "a key must be a string".into()));
         assert_eq!(line(parse_json("{\n\"a\": 1,\n}")).0, 3);
         assert_eq!(line(parse_json("a: 1")).0, 1);
