@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use cluster::{Freshness, ProgramAlarm};
+use cluster::{AlarmKind, Freshness};
 use observe::metrics::Metrics;
 use queue::admission::ShardUsage;
 use queue::{Edition, FINE_SLICES_MAX};
@@ -122,10 +122,10 @@ impl PressureWatch {
                 let detail = rejected(&rejection, LegacyErrorText::Tasks, None).detail;
                 let limit = detail.split(';').next().unwrap_or_default();
                 let text = format!("shard {shard} refuses new work: {limit}; see `codeq usage --tenant '*'`");
-                self.shards.node().set_program_alarm(ProgramAlarm::LimitReached, Some(text));
+                self.shards.node().set_alarm(AlarmKind::LimitReached, Some(text));
             }
         } else if self.at_limit.is_none() {
-            self.shards.node().set_program_alarm(ProgramAlarm::LimitReached, None);
+            self.shards.node().set_alarm(AlarmKind::LimitReached, None);
         }
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::Client;
 use crate::error::Error;
 use crate::repeat::Repeat;
-use crate::request::{Call, body, path_segment};
+use crate::request::{body, path_segment};
 use crate::routes::optional;
 use crate::task::{NewTask, Task, rfc3339, seconds, time};
 
@@ -50,8 +50,6 @@ pub struct NewSchedule {
     #[serde(skip_serializing_if = "Option::is_none")]
     start_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    counts_from_start: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     end_at: Option<String>,
 }
 
@@ -79,7 +77,6 @@ impl NewSchedule {
             overlap: None,
             batch: false,
             start_at: None,
-            counts_from_start: None,
             end_at: None,
         }
     }
@@ -110,17 +107,10 @@ impl NewSchedule {
         NewSchedule { batch: true, ..self }
     }
 
-    /// Sets the time before which the schedule does not run.
+    /// Sets the time before which the schedule does not run. An interval counts from this time.
     #[must_use]
     pub fn start_at(self, time: SystemTime) -> NewSchedule {
         NewSchedule { start_at: Some(rfc3339(time)), ..self }
-    }
-
-    /// Sets whether the interval counts from the start, or from the Unix epoch. Default: that of the server's setting
-    /// `defaults`.
-    #[must_use]
-    pub fn counts_from_start(self, counts: bool) -> NewSchedule {
-        NewSchedule { counts_from_start: Some(counts), ..self }
     }
 
     /// Sets the time after which the schedule does not run.
@@ -133,6 +123,7 @@ impl NewSchedule {
 /// A schedule as the server returns it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Schedule {
     /// The name.
     pub name: String,
@@ -162,6 +153,7 @@ pub struct Schedule {
 /// A run of a schedule.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct Run {
     /// The time.
     #[serde(deserialize_with = "time")]
@@ -247,20 +239,11 @@ impl Client {
     /// declares and repeats a list.
     ///
     /// # Errors
-    /// See [`Error`]. `route_not_found` or `upgrade_in_progress` if a server is older than 0.5.0.
+    /// See [`Error`].
     pub async fn declare_schedules(&self, owner: &str, schedules: &[NewSchedule]) -> Result<Declared, Error> {
-        self.declare_within(owner, schedules, None).await
-    }
-
-    pub(crate) async fn declare_within(
-        &self,
-        owner: &str,
-        schedules: &[NewSchedule],
-        patience: Option<Duration>,
-    ) -> Result<Declared, Error> {
         let path = format!("/v1/codeq/schedule-owners/{}", path_segment(owner));
         let declaration = body(&Declaration { schedules: schedules.iter().map(named).collect() });
-        let call = Call { patience, ..self.prepare(Method::PUT, &path, declaration, Repeat::Always)? };
+        let call = self.prepare(Method::PUT, &path, declaration, Repeat::Always)?;
         let answer: DeclarationAnswer = self.ask(&call).await?;
         let renew_after =
             Duration::try_from_secs_f64(answer.renew_after_seconds).map_err(|why| Error::unexpected(200, why))?;

@@ -17,7 +17,7 @@ use crate::driver::inbox::Control;
 use crate::events::collect::collect;
 use crate::events::cursor::Cursor;
 use crate::events::{Draft, Event, Level, timeline};
-use crate::health::alarms::{Alarm, AlarmKind, ProgramAlarm};
+use crate::health::alarms::AlarmKind;
 use crate::health::disk::{steps_back, who_lacks_room};
 use crate::health::exchange::announce;
 use crate::health::memory::{Memory, check_memory};
@@ -25,7 +25,7 @@ use crate::health::overdraft::Overdraft;
 use crate::health::report::TURN_MAX;
 use crate::http::view::{About, Inspection};
 use crate::membership::discovery::Discovery;
-use crate::metrics::counters::{Counters, DamageCounters};
+use crate::metrics::counters::Counters;
 use crate::peer::connection::introduce;
 use crate::requests::replies::{Lane, LaneId, ReplyQueue};
 use crate::state::State;
@@ -112,12 +112,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// Raises an alarm of this node, or clears it.
     pub fn set_alarm(&self, kind: AlarmKind, text: Option<String>) {
-        self.state.health.alarms.set(kind, text, self.state.clock.now().mono, &self.state.events);
-    }
-
-    /// Raises an alarm about the program that runs this node, or clears it.
-    pub fn set_program_alarm(&self, alarm: ProgramAlarm, text: Option<String>) {
-        announce(&self.state, Alarm::Program(alarm), text);
+        announce(&self.state, kind, text);
     }
 
     /// The wall time on which a majority of the voters agrees. It is this node's unless that differs by more than a
@@ -127,17 +122,20 @@ impl<S: StateMachine> Handle<S> {
     }
 
     /// How far this node's clock is ahead of [`Handle::time`] in milliseconds. 0 while it agrees with the majority.
+    #[doc(hidden)]
     pub fn clock_ahead(&self) -> i64 {
         self.state.clock_ahead()
     }
 
     /// How far the schedule clock is ahead of [`Handle::time`] in milliseconds: the largest difference among the shards
     /// that this node leads.
+    #[doc(hidden)]
     pub fn schedule_ahead(&self) -> Option<i64> {
         self.state.health.observed.lock().schedule_ahead
     }
 
     /// The name of a member that is short of disk space, so that new tasks must be refused; `None`: no such member.
+    #[doc(hidden)]
     pub fn lacks_room(&self) -> Option<String> {
         // Called for every new task.
         if !self.state.health.lacks_room.load(Ordering::Relaxed) {
@@ -147,6 +145,7 @@ impl<S: StateMachine> Handle<S> {
     }
 
     /// The free space and the size of the disk at the last check, in bytes. `None`: the node has no data directory.
+    #[doc(hidden)]
     pub fn disk_space(&self) -> Option<(u64, u64)> {
         let space = *self.state.health.space.lock();
         (space.total > 0).then_some((space.free, space.total))
@@ -154,70 +153,83 @@ impl<S: StateMachine> Handle<S> {
 
     /// Tells the node how many bytes of its memory budget are in use. It raises the alarm `memory-low` above 60 %, and
     /// `memory-critical` above 70 %. Each clears 5 % of the budget below its limit.
+    #[doc(hidden)]
     pub fn set_memory(&self, used: u64, budget: u64) {
         check_memory(&self.state, Memory { used, budget });
     }
 
     /// Sets how many bytes of memory and of disk space the work that the node has accepted will still need. They
     /// count as used for `space-low` and for the alarms of memory.
+    #[doc(hidden)]
     pub fn reserve(&self, memory: u64, disk: u64) {
         self.state.health.reserved_memory.store(memory, Ordering::Relaxed);
         self.state.health.reserved_disk.store(disk, Ordering::Relaxed);
     }
 
     /// Sets how many bytes of the [reserved](Handle::reserve) disk space are for rows that the checkpoints lack.
+    #[doc(hidden)]
     pub fn set_unsaved_bytes(&self, bytes: u64) {
         self.state.health.unsaved_disk.store(bytes, Ordering::Relaxed);
     }
 
     /// Sets how many bytes of disk space accepted work will probably need beyond its reserve. They count as used for
     /// `space-low`, but not for the [`Overdraft`].
+    #[doc(hidden)]
     pub fn expect_disk_use(&self, bytes: u64) {
         self.state.health.expected_disk.store(bytes, Ordering::Relaxed);
     }
 
     /// The free space of the disk at the last check that is not [reserved](Handle::reserve), in bytes.
+    #[doc(hidden)]
     pub fn unreserved_disk_space(&self) -> u64 {
         self.state.health.space.lock().free.saturating_sub(self.state.health.reserved_disk.load(Ordering::Relaxed))
     }
 
     /// How far the disks have passed their limit, while [`Handle::lacks_room`] names a member.
+    #[doc(hidden)]
     pub fn disk_overdraft(&self) -> Option<Overdraft> {
         self.lacks_room().map(|_| self.state.disk_overdraft())
     }
 
     /// How far the memory has passed its limit, while [`Handle::lacks_memory`] names a member.
+    #[doc(hidden)]
     pub fn memory_overdraft(&self) -> Option<Overdraft> {
         self.state.who_lacks_memory().map(|id| self.state.memory_overdraft(id))
     }
 
     /// Whether this node's disk has less than half of the free space that its log and its checkpoints need.
+    #[doc(hidden)]
     pub fn is_disk_exhausted(&self) -> bool {
         self.disk_space().is_some_and(|(free, total)| free < self.state.health.floor(total) / 2)
     }
 
     /// The size of SQLite's logs at the last check, in bytes. They grow while a reader keeps a transaction open.
+    #[doc(hidden)]
     pub fn sqlite_log_bytes(&self) -> u64 {
         self.state.health.sqlite_log_bytes.load(Ordering::Relaxed)
     }
 
     /// The memory in use at the last call of [`Handle::set_memory`], in bytes.
+    #[doc(hidden)]
     pub fn memory_used(&self) -> Option<u64> {
         self.state.health.memory()
     }
 
     /// The budget of the last call of [`Handle::set_memory`], in bytes.
+    #[doc(hidden)]
     pub fn memory_budget(&self) -> Option<u64> {
         Some(self.state.health.memory_budget.load(Ordering::Relaxed)).filter(|budget| *budget > 0)
     }
 
     /// The name of a member with the alarm `memory-critical`, so that operations which add state must be refused;
     /// `None`: no such member.
+    #[doc(hidden)]
     pub fn lacks_memory(&self) -> Option<String> {
         self.state.who_lacks_memory().map(|id| self.name_or_own(id))
     }
 
     /// Whether this node has the alarm `memory-critical`, although a majority of the voters needs far less memory.
+    #[doc(hidden)]
     pub fn is_bloated(&self) -> bool {
         self.state.is_bloated()
     }
@@ -241,21 +253,13 @@ impl<S: StateMachine> Handle<S> {
         let contested = self.state.published.shards_contested.lock().clone();
         let uncontested = shards.iter().filter(|shard| !contested.contains(&shard.shard));
         let confirmed = uncontested.filter_map(|shard| Some((shard.shard, now - shard.confirmed?))).collect();
-        let mut members = self.members();
         // Before the reports, so that a report which arrives in between is not missed.
         let links = self.state.peers.links.all();
-        members.observed.unreported =
-            links.iter().filter(|link| link.version().is_none()).map(|link| link.id).collect();
-        members.observed.shards_behind.clone_from(&self.state.published.shards_behind.lock());
-        members.observed.followers_behind.clone_from(&self.state.published.followers_behind.lock());
-        members.observed.is_bloated = self.state.is_bloated();
-        for (id, diagnosis) in
-            self.state.health.diagnoses().into_iter().chain([(self.state.me, self.state.diagnosis())])
-        {
-            let alarms = diagnosis.alarms.into_iter().map(|(alarm, text, age)| (alarm.name(), text, age));
-            members.observed.alarms.insert(id, alarms.collect());
-            members.observed.findings.insert(id, diagnosis.findings);
-        }
+        let unreported = links.iter().filter(|link| link.version().is_none()).map(|link| link.id).collect();
+        let shards_behind = self.state.published.shards_behind.lock().clone();
+        let followers_behind = self.state.published.followers_behind.lock().clone();
+        let refused_snapshot = *self.state.health.refused_snapshot.lock();
+        let (members, is_bloated) = (self.members(), self.state.is_bloated());
         Inspection {
             id: self.state.me,
             name: self.identity.node.clone(),
@@ -266,6 +270,11 @@ impl<S: StateMachine> Handle<S> {
             shards,
             progress,
             members,
+            unreported,
+            shards_behind,
+            followers_behind,
+            refused_snapshot,
+            is_bloated,
             reports: self.state.reports(),
             report_interval: self.state.peers.config.health_interval,
             zone: self.state.peers.config.zone.clone(),
@@ -347,28 +356,26 @@ impl<S: StateMachine> Handle<S> {
         &self.state.counters
     }
 
-    /// The counters of the search for damaged data.
-    pub fn damage_counters(&self) -> &DamageCounters {
-        &self.state.checkpoints.damage_counters
-    }
-
     /// Requests that wait for the loop.
     pub fn queued(&self) -> usize {
         self.state.inbox.len()
     }
 
     /// Returns the last `max` events after number `after` that match `wanted`, oldest first.
+    #[doc(hidden)]
     pub fn events(&self, after: u64, max: usize, wanted: impl Fn(&Event) -> bool) -> Vec<Arc<Event>> {
         self.state.events.after(after, max, wanted)
     }
 
     /// Returns the events of all nodes after `after`, a reading of the hybrid logical clock, as far as the nodes have
     /// kept them, in one order; and the names of the nodes that did not answer within a second.
+    #[doc(hidden)]
     pub async fn collect_events(&self, after: u64) -> (Vec<Event>, Vec<String>) {
         self.collect_events_behind(&Cursor::from(after)).await
     }
 
     /// Like [`Handle::collect_events`], but with a start for each node.
+    #[doc(hidden)]
     pub async fn collect_events_behind(&self, cursor: &Cursor) -> (Vec<Event>, Vec<String>) {
         let (mut events, missing) = collect(&self.state, cursor).await;
         let own = self.state.events.later(cursor.of(self.state.me));
@@ -377,11 +384,13 @@ impl<S: StateMachine> Handle<S> {
     }
 
     /// Logs an operator's action as an event.
+    #[doc(hidden)]
     pub fn tell_action(&self, action: &AdminAction<'_>) {
         self.tell_action_with(action, &[]);
     }
 
     /// Like [`Handle::tell_action`], with further fields of the event.
+    #[doc(hidden)]
     pub fn tell_action_with(&self, action: &AdminAction<'_>, fields: &[(&'static str, &str)]) {
         let AdminAction { who, from, action, target, result } = *action;
         let draft =
@@ -392,11 +401,13 @@ impl<S: StateMachine> Handle<S> {
     }
 
     /// Events that were kept in memory only, because their file was too slow.
+    #[doc(hidden)]
     pub fn events_lost(&self) -> u64 {
         self.state.events.lost()
     }
 
     /// Notifies of new events, with the number of the last one.
+    #[doc(hidden)]
     pub fn event_changes(&self) -> watch::Receiver<u64> {
         self.state.events.changes()
     }

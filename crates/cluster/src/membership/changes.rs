@@ -68,7 +68,7 @@ impl<S: StateMachine> State<S> {
         }
         let reports = self.health.reports.lock();
         let others = members.iter().filter(|member| member.id != self.me);
-        self.membership.versions.set(others.map(|member| reports.get(&member.id).map(|(_, report, _)| &*report.build)));
+        self.membership.versions.set(others.map(|member| reports.get(&member.id).map(|(_, report)| &*report.build)));
     }
 
     /// Returns the version that every member must have: the oldest supported one, or the one that a shard requires.

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::admin::action::{Action, Actor, Done, Refused, decode_outcome};
-use crate::health::report::{Diagnosis, Report, UrgentFields};
+use crate::health::report::{Report, UrgentFields};
 use crate::membership::versions::Version;
 use crate::peer::outgoing::{Outbox, SocketWriter};
 use crate::peer::requests::{PendingRequests, RequestKind};
@@ -69,7 +69,7 @@ pub(crate) struct Link<S: StateMachine> {
     is_unreached: AtomicBool,
     /// The version in the member's last health report. `None`: it has sent none on its current connection.
     version: Mutex<Option<Version>>,
-    /// The member's last reported version, such as `0.1.0`, if this node refuses it.
+    /// The member's last reported version, if this node refuses it.
     pub(crate) unsupported: watch::Sender<Option<String>>,
     /// What the last health report to the member said, and `version` at that time.
     reported: Mutex<(UrgentFields, Option<Version>)>,
@@ -358,12 +358,12 @@ impl<S: StateMachine> Link<S> {
     }
 
     /// Queues a health report, if the member can be reached.
-    pub(crate) fn put_report(&self, report: &Report, diagnosis: &Diagnosis) {
+    pub(crate) fn put_report(&self, report: &Report) {
         if self.is_up() {
             // Both steps under one lock: `reported` must describe the report that is sent last.
             let mut reported = self.reported.lock();
-            *reported = (UrgentFields::new(&report.missing, &diagnosis.findings.behind), self.version());
-            self.outbox().report = Some(report.encode(diagnosis));
+            *reported = (UrgentFields::new(&report.missing, &report.behind), self.version());
+            self.outbox().report = Some(report.encode());
             self.wake.notify_one();
         }
     }

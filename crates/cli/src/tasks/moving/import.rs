@@ -212,7 +212,7 @@ impl Import<'_> {
         let body = json!(policy).to_string();
         match self.client.send(AnyRequest::put(&policy_path(&task.queue)).body(body).header("if-match", "0")).await {
             Ok(_) => self.provisional.extend([queue]),
-            // The queue has a policy, or this version spreads no queue. The exported policy reports any other reason.
+            // The queue has a policy already. The exported policy reports any other reason.
             Err(Error::Refused(_)) => {}
             Err(error) => return Err(error.into()),
         }
@@ -232,7 +232,6 @@ impl Import<'_> {
         let Schedule { queue, name, paused, task, .. } = schedule;
         let mut rule = schedule.rule.clone();
         rule.extend(schedule.first_multiple().map(|start| ("startAt".to_owned(), json!(start))));
-        rule.extend(schedule.counts_from_start.then(|| ("countsFromStart".to_owned(), json!(true))));
         let path = format!("/v1/codeq/schedules/{}/{}", path_segment(queue), path_segment(name));
         put(&self.client, &path, &ScheduleBody { task: &task.0, rule: &rule }).await?;
         if *paused {
