@@ -627,9 +627,6 @@ pub struct IndexRange<'a> {
     pub after: Option<(i64, i64)>,
 }
 
-/// The names of earlier releases.
-pub use self::{Projection as Wanted, RowView as Look};
-
 /// A consistent read-only view of the rows of a checkpoint.
 pub trait RowView {
     /// The error for an unreadable row.

@@ -8,7 +8,6 @@ use base::codec::{Malformed, Reader, Write};
 use consensus::{Configuration, MemberChange};
 
 use crate::elections::Elections;
-use crate::observations::Observations;
 use crate::restores::steps::Restores;
 use crate::tokens::{Joining, Tokens};
 
@@ -66,8 +65,6 @@ pub struct Members {
     pub(crate) restores: Restores,
     /// The cluster's join tokens.
     pub(crate) tokens: Tokens,
-    /// What this node has observed about the members. Empty except in an inspection of the node, and never stored.
-    pub observed: Observations,
 }
 
 impl Members {
@@ -252,8 +249,7 @@ impl Members {
                 id => drop(successions.insert(id, reader.u64()?)),
             }
         }
-        let observed = Observations::default();
-        Ok(Members { configuration, known, removed, elections, demoted, successions, restores, tokens, observed })
+        Ok(Members { configuration, known, removed, elections, demoted, successions, restores, tokens })
     }
 }
 
