@@ -31,7 +31,7 @@ test-rules: build ## Test the alert rules with Prometheus 3 (requires Go)
 lint: ## Check the format, the lints, the repository rules and the dependencies
 	cargo xtask ci fmt tidy manifests clippy
 
-audit: ## Check the dependencies against the RustSec advisories
+audit: ## Check the dependencies against the RustSec advisories, and the review dates in deny.toml
 	cargo xtask explore audit
 
 fmt: ## Format the sources

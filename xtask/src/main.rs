@@ -3,6 +3,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool prints its results")]
 
 mod age;
+mod audit;
 mod backlog;
 mod bench;
 mod binary;
@@ -74,6 +75,8 @@ enum Command {
     Reference,
     /// Check the repository's own rules, which no other tool covers.
     Tidy,
+    /// Check that no review of an ignored advisory in deny.toml is overdue.
+    Audit,
     /// Run a tool at its pinned version, and install it into the build folder if it is missing.
     Tool(tools::ToolArgs),
     /// Compile the program for macOS and for Linux on arm64, and run a task on arm64 in an emulator.
@@ -148,6 +151,7 @@ fn main() -> ExitCode {
         Command::Fix => ci::shell(ci::FIX),
         Command::Reference => ci::shell(ci::REFERENCE),
         Command::Tidy => tidy::run(),
+        Command::Audit => audit::run(),
         Command::Tool(args) => tools::run(&args),
         Command::Cross(args) => cross::run(&args),
         Command::ChangedSdks => changed_sdks::run(),

@@ -12,7 +12,6 @@ use data_encoding::HEXLOWER;
 pub(crate) use harness::root;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
-use time::Date;
 
 use crate::rust::Source;
 
@@ -21,8 +20,6 @@ pub(crate) struct Repository {
     /// Keys are paths relative to the root, with `/`.
     pub(crate) files: BTreeMap<String, File>,
     pub(crate) packages: Packages,
-    /// The day of the last commit, so that a commit that has passed once always passes.
-    pub(crate) today: Date,
 }
 
 /// A file that git tracks or would add.
@@ -83,9 +80,7 @@ impl Repository {
             files.insert(path.to_owned(), File::new(path, bytes)?);
         }
         ensure!(!files.is_empty(), "git lists no files; run this command in a clone of the repository");
-        let committed = output(Command::new("git").args(["log", "-1", "--format=%ct"]))?.trim().parse()?;
-        let today = time::OffsetDateTime::from_unix_timestamp(committed)?.date();
-        Ok(Repository { files, packages: Packages::read(&[])?, today })
+        Ok(Repository { files, packages: Packages::read(&[])? })
     }
 
     /// Returns the path and text of every UTF-8 file whose path ends with `suffix`.

@@ -199,6 +199,7 @@ pub(super) const SEARCHES: &[(u64, Step)] = &[
     (25, step("packages", "cargo xtask kubernetes")),
     (20, step("cross", "cargo xtask cross")),
     (1, step("audit", "cargo xtask tool cargo-deny --locked check advisories")),
+    (1, step("audit", "cargo xtask audit")),
     // A client that waits for a time limit instead of an event differs only in its duration.
     (30, step("timed", "CODEQ_TEST_TIMED=1 cargo test --workspace --no-fail-fast -- --test-threads 1")),
     (60, step("timed", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases")),
@@ -278,7 +279,8 @@ mod tests {
     #[test]
     fn only_searches_have_new_seeds_and_bounds_on_durations() {
         for Step { command, .. } in repeatable() {
-            assert!(!["$SEED", harness::TIMED, "NEWEST", "advisories"].iter().any(|word| command.contains(word)));
+            let words = ["$SEED", harness::TIMED, "NEWEST", "advisories", "audit"];
+            assert!(!words.iter().any(|word| command.contains(word)), "{command}");
         }
     }
 }

@@ -54,9 +54,6 @@ mod planted {
     use crate::repository::{File, Package, Packages, Repository};
     use crate::tidy::rules;
 
-    /// The current date in tests.
-    pub(super) const TODAY: (i32, time::Month, u8) = (2026, time::Month::November, 21);
-
     pub(super) fn repository(files: &[(&str, &str)], packages: Packages) -> Repository {
         let files: BTreeMap<String, File> = files
             .iter()
@@ -64,8 +61,7 @@ mod planted {
                 ((*path).to_owned(), File::new(path, text.as_bytes().to_vec()).expect("it can be read"))
             })
             .collect();
-        let today = time::Date::from_calendar_date(TODAY.0, TODAY.1, TODAY.2).expect("a day");
-        Repository { files, packages, today }
+        Repository { files, packages }
     }
 
     /// Creates a repository with these files and without packages.
