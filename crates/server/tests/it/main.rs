@@ -42,6 +42,7 @@ mod minimal;
 mod operator;
 mod operators;
 mod paging;
+mod policy_effects;
 mod prefetch;
 mod questions;
 mod queues;
