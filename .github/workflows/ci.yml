@@ -20,10 +20,7 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
-        with:
-          # The changed SDKs are those that differ from main.
-          fetch-depth: 0
-      - uses: ./.github/actions/languages
+      - run: rustup toolchain install
       - run: cargo xtask check
 
   ci:
@@ -33,12 +30,14 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The tests of upgrades build the releases from their commits.
+          # The tests of upgrades build the last release from its commit.
           fetch-depth: 0
       - uses: actions/cache@v4
         with:
           path: ~/.cache/codeq-ci
-          key: ci-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          # An entry never changes, so each commit needs its own to record the steps that have passed.
+          key: ci-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}-${{ github.sha }}
+          restore-keys: ci-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}-
       - uses: ./.github/actions/tier
         with:
           arguments: ci

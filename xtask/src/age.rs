@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::programs::Program;
-use crate::releases::{self, LATEST};
+use crate::release;
 
 #[derive(Args)]
 pub(crate) struct AgeArgs {
@@ -26,7 +26,7 @@ pub(crate) struct AgeArgs {
 /// # Errors
 /// Fails if a seed does.
 pub(crate) fn run(args: &AgeArgs) -> Result<()> {
-    let (program, released) = (args.program.optimised()?, releases::program(&LATEST)?);
+    let (program, released) = (args.program.optimised()?, release::program()?);
     let fails = |seed: &u64| {
         let result = system_tests::age::test(&program, &released, *seed, args.days);
         result.inspect_err(|why| println!("seed {seed} FAILED: {why:#}")).is_err()

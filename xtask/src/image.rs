@@ -215,11 +215,12 @@ impl Container {
         docker(&["start", &self.0])?;
         let asked = eventually(READY_MAX, || docker(&["exec", &self.0, "codeq", "health", "--ready"]));
         asked.with_context(|| logs(&self.0, None).unwrap_or_default().join("\n"))?;
-        let members: Value = serde_json::from_str(&docker(&["exec", &self.0, "codeq", "members", "-o", "json"])?)?;
+        let members: Value =
+            serde_json::from_str(&docker(&["exec", &self.0, "codeq", "member", "list", "-o", "json"])?)?;
         docker(&["stop", &self.0])?;
         let status = docker(&["inspect", "--format", "{{.State.ExitCode}}", &self.0])?;
         ensure!(status.trim() == "0", "the server exited with status {}", status.trim());
-        Ok(members["nodes"][0]["id"].as_str().context("`codeq members` shows no node id")?.to_owned())
+        Ok(members["nodes"][0]["id"].as_str().context("`codeq member list` shows no node id")?.to_owned())
     }
 }
 

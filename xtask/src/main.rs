@@ -7,7 +7,6 @@ mod audit;
 mod backlog;
 mod bench;
 mod binary;
-mod changed_sdks;
 mod chart;
 mod ci;
 mod cross;
@@ -15,6 +14,7 @@ mod dashboard;
 mod dist;
 mod docker;
 mod documents;
+mod exceptions;
 mod faults;
 mod full;
 mod fuzz;
@@ -32,8 +32,7 @@ mod programs;
 #[cfg(test)]
 mod reference;
 mod relay;
-mod released_programs;
-mod releases;
+mod release;
 mod repository;
 mod rust;
 mod sdks;
@@ -81,15 +80,13 @@ enum Command {
     Tool(tools::ToolArgs),
     /// Compile the program for macOS and for Linux on arm64, and run a task on arm64 in an emulator.
     Cross(cross::CrossArgs),
-    /// Run the quick tests of each SDK that differs from the branch main.
-    ChangedSdks,
     /// Run real nodes under load and inject faults: killed and paused nodes, network partitions, full and lost disks.
     Faults(faults::FaultsArgs),
     /// Fill servers until they refuse tasks, and check that they restart, drain and accept tasks again.
     Full(full::FullArgs),
     /// Fill nodes that have little memory with millions of tasks, and drain them in order while leaders are killed.
     Backlog(backlog::BacklogArgs),
-    /// Upgrade clusters of the released versions node by node under load, and return them to those versions.
+    /// Upgrade a cluster of the last release node by node under load, and return it to that release.
     Upgrade(upgrade::UpgradeArgs),
     /// Run random workflows with failures and repairs, and compare each with its sequential evaluation.
     Workflows(workflows::WorkflowsArgs),
@@ -99,8 +96,6 @@ enum Command {
     Postgres(postgres::PostgresArgs),
     /// Compare the routes, messages, settings, commands, error codes and metrics with the last release.
     Surface(programs::Program),
-    /// Run small programs of the releases on their own release and on the current server. Needs root.
-    Programs(released_programs::ProgramsArgs),
     /// Take real nodes through a year on a shifted clock, and check the guarantees.
     #[command(alias = "soak")]
     Age(age::AgeArgs),
@@ -154,7 +149,6 @@ fn main() -> ExitCode {
         Command::Audit => audit::run(),
         Command::Tool(args) => tools::run(&args),
         Command::Cross(args) => cross::run(&args),
-        Command::ChangedSdks => changed_sdks::run(),
         Command::Faults(args) => faults::run(&args),
         Command::Full(args) => full::run(&args),
         Command::Backlog(args) => backlog::run(&args),
@@ -163,7 +157,6 @@ fn main() -> ExitCode {
         Command::Relay(args) => relay::run(&args),
         Command::Postgres(args) => postgres::run(&args),
         Command::Surface(args) => surface::run(&args),
-        Command::Programs(args) => released_programs::run(&args),
         Command::Age(args) => age::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Image(args) => image::run(&args),

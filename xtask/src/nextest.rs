@@ -47,5 +47,5 @@ pub(crate) fn run(tests: &[String], program: &Path, limit: Limit, options: &[(&s
 pub(crate) fn names<Scenario: ValueEnum>(module: &str, only: &[Scenario]) -> Vec<String> {
     let chosen = if only.is_empty() { Scenario::value_variants() } else { only };
     let values = chosen.iter().filter_map(Scenario::to_possible_value);
-    values.map(|value| format!("{module}::{}", value.get_name()).replace(['-', '.'], "_")).collect()
+    values.map(|value| format!("{module}::{}", value.get_name()).replace('-', "_")).collect()
 }

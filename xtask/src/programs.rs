@@ -40,7 +40,8 @@ impl Program {
 }
 
 /// Python with virtual environments, for [`install`].
-pub(crate) const PYTHON: (&str, &str) = ("python3 -c 'import ensurepip, venv'", "python3-venv");
+pub(crate) const PYTHON: (&str, &str) =
+    ("python3 -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 15))'", "python3-venv");
 
 /// The reverse proxies, for [`install`].
 pub(crate) const HAPROXY: (&str, &str) = ("/usr/sbin/haproxy -v", "haproxy");

@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use harness::Client;
 
 use crate::programs::{self, Folder, Program};
-use crate::releases::{self, LATEST};
+use crate::release::{self, RELEASE};
 use crate::repository::{output, root};
 use crate::tools::OASDIFF;
 
@@ -48,7 +48,7 @@ response-property-enum-value-added info
 pub(crate) fn run(program: &Program) -> Result<()> {
     let mut is_compatible = has_compatible_routes(program)?;
     for (file, facts) in FILES {
-        let released = facts(&output(Command::new("git").arg("show").arg(format!("{}:{file}", LATEST.commit)))?);
+        let released = facts(&output(Command::new("git").arg("show").arg(format!("{}:{file}", RELEASE.commit)))?);
         ensure!(!released.is_empty(), "cannot read {file} of the release");
         println!("{file}: {} facts", released.len());
         let current = facts(&std::fs::read_to_string(root().join(file))?);
@@ -60,14 +60,14 @@ pub(crate) fn run(program: &Program) -> Result<()> {
     ensure!(
         is_compatible,
         "not compatible with {}; keep what it offers, or list the break in CORRECTED",
-        LATEST.version
+        RELEASE.version
     );
     Ok(())
 }
 
 fn has_compatible_routes(program: &Program) -> Result<bool> {
     let folder = Folder::new("surface")?;
-    for (name, program) in [("released", releases::program(&LATEST)?), ("current", program.path()?)] {
+    for (name, program) in [("released", release::program()?), ("current", program.path()?)] {
         let server = programs::start(&program, &folder.within(name), &[])?;
         let document = Client::connect(server.addr())?.get("/openapi.json")?.text();
         std::fs::write(folder.within(name).with_extension("json"), document)?;

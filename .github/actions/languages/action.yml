@@ -8,6 +8,10 @@ runs:
     - uses: actions/setup-go@v6
       with:
         go-version-file: deploy/monitoring/test/go.mod
+    # Only Airflow's test uses `python3.14`. The next step provides `python3`.
+    - uses: actions/setup-python@v6
+      with:
+        python-version: "3.14"
     - uses: actions/setup-python@v6
       with:
         python-version-file: .python-version

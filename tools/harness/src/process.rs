@@ -58,9 +58,12 @@ impl Process {
         Process::spawn(command, Stdio::null(), file)
     }
 
-    /// Starts a program, and returns it with its standard input.
-    pub(crate) fn with_input(command: Command) -> Result<(Process, ChildStdin)> {
-        let mut process = Process::spawn(command, Stdio::piped(), None)?;
+    /// Like [`Process::start`], and also returns the standard input of the program.
+    ///
+    /// # Errors
+    /// Fails if the program cannot be started or the file cannot be opened.
+    pub fn with_input(command: Command, file: Option<&Path>) -> Result<(Process, ChildStdin)> {
+        let mut process = Process::spawn(command, Stdio::piped(), file)?;
         let input = process.child.stdin.take().context("the process has no standard input")?;
         Ok((process, input))
     }

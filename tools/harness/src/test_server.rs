@@ -27,7 +27,7 @@ impl TestServer {
     pub fn start(codeq: &Path, options: &[&str]) -> Result<TestServer> {
         let mut command = Command::new(codeq);
         command.arg("test-server").args(options);
-        let (process, input) = Process::with_input(command)?;
+        let (process, input) = Process::with_input(command, None)?;
         Ok(TestServer { server: Server::ready(process)?, input, read: 0 })
     }
 

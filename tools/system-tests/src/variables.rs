@@ -21,8 +21,10 @@ pub const CONNECTIONS: &str = "CODEQ_TEST_CONNECTIONS";
 pub const ONLY: &str = "CODEQ_TEST_ONLY";
 /// Full servers: the number of nodes.
 pub const NODES: &str = "CODEQ_TEST_NODES";
-/// Upgrade: the folder with the released programs, each as `COMMIT/codeq`.
+/// Upgrade: the `codeq` binary of the last release. Default: the one in the build folder.
 pub const RELEASED: &str = "CODEQ_TEST_RELEASED";
+/// Upgrade: the conformance subjects with the SDKs of the last release, separated by colons. Required.
+pub const SUBJECTS: &str = "CODEQ_TEST_SUBJECTS";
 /// Full servers: the disk of each node.
 pub const DISK_MIB: &str = "CODEQ_TEST_DISK_MIB";
 

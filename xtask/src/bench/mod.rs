@@ -31,7 +31,7 @@ use clap::{Args, ValueEnum};
 use crate::bench::setup::{Bench, note};
 use crate::machine::machine;
 use crate::programs::{Folder, Program};
-use crate::releases::{self, LATEST};
+use crate::release;
 
 #[derive(Args)]
 pub(crate) struct BenchArgs {
@@ -148,7 +148,7 @@ fn measure(section: Section, bench: &Bench, args: &BenchArgs) -> Result<String> 
         Section::Peers => peers::peers(bench),
         Section::Processor => threads::processor(bench),
         Section::Instructions => {
-            instructions::instructions(bench, &args.earlier.clone().map_or_else(|| releases::optimised(&LATEST), Ok)?)
+            instructions::instructions(bench, &args.earlier.clone().map_or_else(release::optimised, Ok)?)
         }
         Section::Sdks => libraries::sdks(bench),
         Section::Celery => libraries::celery(bench),

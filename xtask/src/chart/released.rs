@@ -1,4 +1,4 @@
-//! Checks that installations of the released charts can be upgraded with their values.
+//! Checks that an installation of the last release's chart can be upgraded with its values.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,10 +12,10 @@ use crate::chart::objects::{container, only, parse};
 use crate::chart::values::check_references;
 use crate::docker::printed;
 use crate::programs::Folder;
-use crate::releases::RELEASES;
+use crate::release::RELEASE;
 use crate::repository::{output, root};
 
-/// A user's values file that changes every value of the released charts, and has a key that they ignore.
+/// A user's values file that changes the main values of the released chart.
 const CHANGED: &str = "
 image: {repository: registry.example/codeq, tag: own, pullPolicy: Always}
 replicas: 5
@@ -29,7 +29,6 @@ service: {type: NodePort, port: 80}
 serviceMonitor: {enabled: true}
 nodeSelector: {disk: ssd}
 tolerations: [{key: queue, operator: Exists}]
-replicaCount: 7
 ";
 
 /// The fields of a StatefulSet's specification that Kubernetes allows to change.
@@ -43,37 +42,33 @@ const MUTABLE: [&str; 7] = [
     "minReadySeconds",
 ];
 
-/// Compares each released chart with the current one.
+/// Compares the released chart with the current one.
 pub(super) fn check(helm: &Helm) -> Result<()> {
-    for release in RELEASES {
-        let folder = Folder::new("chart-released")?;
-        let old = extract(release.commit, &folder.0)?;
-        // With `--reuse-values`, Helm replaces the defaults of the new chart with those of the old one.
-        let reused = folder.within("reused");
-        printed(Command::new("cp").arg("-R").arg(root().join(CHART)).arg(&reused))?;
-        std::fs::copy(old.join("values.yaml"), reused.join("values.yaml"))?;
-        let copied = std::fs::read_to_string(old.join("values.yaml"))?;
-        for new in [root().join(CHART), reused] {
-            for values in [&copied, CHANGED] {
-                compare(helm, release.version, &old, &new, values)
-                    .with_context(|| format!("upgrade from {}", release.version))?;
-            }
+    let folder = Folder::new("chart-released")?;
+    let old = extract(&folder.0)?;
+    // With `--reuse-values`, Helm replaces the defaults of the new chart with those of the old one.
+    let reused = folder.within("reused");
+    printed(Command::new("cp").arg("-R").arg(root().join(CHART)).arg(&reused))?;
+    std::fs::copy(old.join("values.yaml"), reused.join("values.yaml"))?;
+    let copied = std::fs::read_to_string(old.join("values.yaml"))?;
+    for new in [root().join(CHART), reused] {
+        for values in [&copied, CHANGED] {
+            compare(helm, &old, &new, values).with_context(|| format!("upgrade from {}", RELEASE.version))?;
         }
-        println!("an upgrade from {} keeps the values and all immutable fields", release.version);
     }
+    println!("an upgrade from {} keeps the values and all immutable fields", RELEASE.version);
     Ok(())
 }
 
-/// Writes the chart of a commit below `folder`, and returns its path.
-pub(crate) fn extract(commit: &str, folder: &Path) -> Result<PathBuf> {
+/// Writes the chart of the release below `folder`, and returns its path.
+pub(crate) fn extract(folder: &Path) -> Result<PathBuf> {
     let archive = folder.join("chart.tar");
-    output(Command::new("git").args(["archive", commit, CHART, "--output"]).arg(&archive))?;
+    output(Command::new("git").args(["archive", RELEASE.commit, CHART, "--output"]).arg(&archive))?;
     printed(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(folder))?;
     Ok(folder.join(CHART))
 }
 
-fn compare(helm: &Helm, version: &str, old: &Path, new: &Path, values: &str) -> Result<()> {
-    // The chart of 0.5.0 accepts an unknown key only in an upgrade.
+fn compare(helm: &Helm, old: &Path, new: &Path, values: &str) -> Result<()> {
     let render = |chart| parse(&helm.text(chart, values, &["--is-upgrade"])?);
     let (old, new) = (render(old)?, render(new)?);
     check_references(&new)?;
@@ -97,7 +92,7 @@ fn compare(helm: &Helm, version: &str, old: &Path, new: &Path, values: &str) -> 
     ensure!(immutable(old) == immutable(new), "{} has become {}", immutable(old), immutable(new));
     // Without a tag in the values, the image has the version of the chart.
     let image = container(old)["image"].as_str().context("the container has an image")?;
-    let image = image.replace(&format!(":{version}"), concat!(":", env!("CARGO_PKG_VERSION")));
+    let image = image.replace(&format!(":{}", RELEASE.version), concat!(":", env!("CARGO_PKG_VERSION")));
     ensure!(container(new)["image"] == image, "image has become {}, not {image}", container(new)["image"]);
     for field in ["imagePullPolicy", "resources", "securityContext", "volumeMounts"] {
         ensure!(container(old)[field] == container(new)[field], "{field} has become {}", container(new)[field]);

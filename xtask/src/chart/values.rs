@@ -7,12 +7,11 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use crate::chart::environment::variables;
-use crate::chart::helm::{CHART, Helm};
-use crate::chart::objects::{container, list, named, only, parse, text};
+use crate::chart::helm::Helm;
+use crate::chart::objects::{container, list, named, only, text};
 use crate::docker::printed;
 use crate::documents::blocks;
 use crate::programs::Folder;
-use crate::repository::root;
 
 /// The page whose values files must render.
 const PAGE: &str = "docs/operate/kubernetes.md";
@@ -79,6 +78,8 @@ const VARIABLES: &[(&str, &str, &str)] = &[
 /// Values that the chart refuses, and a word of its reason.
 const REFUSED: &[(&str, &str)] = &[
     ("replicas: three", "replicas"),
+    ("commonLabels: {team: a}", "commonLabels"),
+    ("storage: {class: ssd}", "class"),
     ("image: {digest: latest}", "digest"),
     ("env: {LARGE: 9007199254740993}", "LARGE"),
     ("env: {LIST: [a]}", "LIST"),
@@ -105,9 +106,6 @@ pub(super) fn check(helm: &Helm, program: &Path) -> Result<()> {
     check_rendered(helm, &pinned, SET, "SERVER/image", &format!("codeq@{digest}"))?;
     let without = helm.render("podDisruptionBudget: {enabled: false}")?;
     ensure!(only(&without, "PodDisruptionBudget").is_err(), "the disruption budget cannot be disabled");
-    let unknown = helm.text(&root().join(CHART), "{commonLabels: {team: a}, storage: {class: ssd}}", &[])?;
-    ensure!(unknown.contains("unknown values: commonLabels, storage.class\n"), "unknown values cause no warning");
-    ensure!(parse(&unknown)? == helm.render("{}")?, "unknown values have an effect");
 
     let data = Folder::new("chart-data")?;
     for (values, name, expected) in VARIABLES {

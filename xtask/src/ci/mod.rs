@@ -1,5 +1,6 @@
 //! `cargo xtask check`, `ci`, `release`, `explore` and `nightly`: choose the steps of a tier, and run them.
 
+mod inputs;
 mod runner;
 mod tiers;
 

@@ -103,7 +103,7 @@ impl Runner {
                 Some(_) if step.job == DIST => None,
                 Some(paths) => Some(Pass::of(&name, paths, self.program.as_deref())?),
                 None if step.inputs.is_empty() => None,
-                None => Some(Pass::of(&name, step.inputs, None)?),
+                None => Some(Pass::of(&name, &step.inputs.concat(), None)?),
             };
             if pass.as_ref().is_some_and(Pass::is_recorded) {
                 return Ok((Outcome::Unchanged, 0));

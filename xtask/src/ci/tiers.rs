@@ -3,6 +3,11 @@
 //! In `check`, `ci` and `release`, all seeds are fixed and no step asserts an upper bound on a duration, so a slow
 //! machine makes them slower, never wrong. No step is repeated, and one that lacks a program or a permission fails.
 
+use crate::ci::inputs::{
+    CLUSTER_TESTS, CORE, GO_SUITE, JAVA_SUITE, PYTHON_SUITE, Paths, RELAY, RELEASED, SDKS, SERVER, SIMULATOR, SUITES,
+    TYPESCRIPT_SUITE,
+};
+
 /// The README's command.
 pub(crate) const TEST: &str = "cargo test --workspace";
 
@@ -17,8 +22,8 @@ pub(super) const DIST: &str = "dist";
 pub(super) struct Step {
     pub(super) job: &'static str,
     pub(super) command: &'static str,
-    /// The step runs only if a file at these paths has changed since its last pass. Empty: it always runs.
-    pub(super) inputs: &'static [&'static str],
+    /// The step runs only if a file of these inputs has changed since its last pass. Empty: it always runs.
+    pub(super) inputs: &'static [Paths],
 }
 
 pub(super) const fn step(job: &'static str, command: &'static str) -> Step {
@@ -26,7 +31,7 @@ pub(super) const fn step(job: &'static str, command: &'static str) -> Step {
 }
 
 impl Step {
-    const fn after_changes_of(self, inputs: &'static [&'static str]) -> Step {
+    const fn after_changes_of(self, inputs: &'static [Paths]) -> Step {
         Step { inputs, ..self }
     }
 }
@@ -62,74 +67,113 @@ const ALERT_RULES: Step = step("packages", "go -C deploy/monitoring/test test -c
 const CHART: Step = step("packages", "cargo xtask chart");
 
 /// Before each commit. It needs no root, and installs no program.
-pub(super) const CHECK: &[Stage] = &[STYLE, Stage::Gate(&[CLIPPY, TESTS, step("check", "cargo xtask changed-sdks")])];
+pub(super) const CHECK: &[Stage] = &[STYLE, Stage::Gate(&[CLIPPY, TESTS])];
 
-/// For each change, on the development build. It keeps two cores busy throughout, so a step costs its processor time in
-/// any lane. With `nice`, steps that only compute get the time that the other lanes leave.
+/// For each change, on the development build. A step that mostly waits runs beside one that computes. With `nice`,
+/// steps that only compute get the time that the other lanes leave.
 pub(super) const CI: &[Stage] = &[
     STYLE,
     Stage::Gate(&[
         step("manifests", "cargo xtask tool cargo-deny --locked check bans licenses sources"),
-        // This package is outside the workspace, so no other step checks it.
-        step("manifests", "cargo tree --offline --depth 1 --manifest-path compat/cli/install/Cargo.toml"),
         step("manifests", "cargo xtask tool actionlint"),
         step("manifests", "make help | grep '^test-unit '"),
         CLIPPY,
         step(BUILD, "cargo build --locked --workspace --bins --examples --tests --test system"),
     ]),
-    Stage::Lanes(&[&[TESTS], &[step("releases", "nice -n 19 cargo xtask surface")]]),
-    Stage::Lanes(&[CLUSTERS, DEPLOYMENT]),
+    Stage::Lanes(&[
+        &[TESTS],
+        &[step("documents", "cargo xtask documents")],
+        // This step builds the released program, which later ones use.
+        &[step("releases", "nice -n 19 cargo xtask surface")],
+    ]),
+    // The first step of the simulator builds it.
+    Stage::Lanes(&[CLUSTERS, DEPLOYMENT, &[simulation("nice -n 19 cargo xtask sim --regress")]]),
     // Beside the load of the clusters, the servers of these tests would answer too late.
-    Stage::Lanes(&[&[step("sdks", "cargo xtask sdks --skip-unchanged")], COMPUTATIONS]),
+    Stage::Lanes(&[
+        SCENARIOS,
+        &[suite("cargo xtask sdks python --part suite", &[SUITES, PYTHON_SUITE])],
+        OTHER_SUITES,
+        SIMULATIONS,
+    ]),
 ];
 
+const fn of_core(job: &'static str, command: &'static str) -> Step {
+    step(job, command).after_changes_of(&[CORE, CLUSTER_TESTS])
+}
+
+const fn simulation(command: &'static str) -> Step {
+    step("simulator", command).after_changes_of(&[CORE, SIMULATOR])
+}
+
+const fn suite(command: &'static str, inputs: &'static [Paths]) -> Step {
+    step("suites", command).after_changes_of(inputs)
+}
+
 const CLUSTERS: &[Step] = &[
-    step("releases", "cargo xtask upgrade --latest --only old-leader"),
-    step("releases", "cargo xtask programs"),
-    step("faults", "cargo xtask faults --quick --skip bodies"),
-    step("full", "cargo xtask full --quick"),
-    step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
-    step("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 1 --keys fairness --no-backup --no-replace"),
-    step("workflows", "cargo xtask workflows --seeds 6"),
-    step("relay", "cargo xtask relay --quick"),
-    step("age", "cargo xtask age --seeds 3 --days 20"),
+    step("releases", "cargo xtask upgrade --only old-leader"),
+    step("faults", "cargo xtask faults --quick --only kill-server --only kill-leader"),
+    of_core("faults", "cargo xtask faults --quick --skip kill-server --skip kill-leader --skip bodies"),
+    of_core("full", "cargo xtask full --quick"),
+    of_core("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
+    of_core(
+        "backlog",
+        "cargo xtask backlog --tasks 80000 --starts 1 --kills 1 --keys fairness --no-backup --no-replace",
+    ),
+    of_core("age", "cargo xtask age --seeds 3 --days 20"),
 ];
 
 const DEPLOYMENT: &[Step] = &[
-    step("documents", "cargo xtask documents"),
-    step("dashboard", "cargo xtask dashboard @quick").after_changes_of(&[
+    step("releases", "cargo xtask documents --released").after_changes_of(&[
+        SERVER,
+        RELEASED,
+        &["README.md", "docs", "sdks/python/src", "xtask/src/documents"],
+    ]),
+    step("workflows", "cargo xtask workflows --seeds 6").after_changes_of(&[SERVER, CLUSTER_TESTS]),
+    step("relay", "cargo xtask relay --quick").after_changes_of(&[RELAY]),
+    step("dashboard", "cargo xtask dashboard @quick").after_changes_of(&[&[
         "dashboard",
         "crates/api",
         "crates/http-api",
         "docs/reference/routes.md",
         "xtask/src/dashboard.rs",
-    ]),
-    ALERT_RULES.after_changes_of(&["deploy/monitoring", "crates/observe"]),
-    CHART.after_changes_of(&["deploy/helm", "docs/reference", "xtask/src/chart"]),
-    step("packages", "cargo xtask dist --check --no-image").after_changes_of(&[
+    ]]),
+    ALERT_RULES.after_changes_of(&[&["deploy/monitoring", "crates/observe"]]),
+    CHART.after_changes_of(&[&["deploy/helm", "docs/operate/kubernetes.md", "docs/reference", "xtask/src/chart"]]),
+    step("packages", "cargo xtask dist --check --no-image").after_changes_of(&[&[
         "Cargo.lock",
         "dashboard/package-lock.json",
         "deploy",
         "xtask/src/binary.rs",
         "xtask/src/dist",
-    ]),
+    ]]),
 ];
 
-const COMPUTATIONS: &[Step] = &[
-    step("simulator", "nice -n 19 cargo xtask sim --regress"),
-    step("cross", "nice -n 19 cargo xtask cross --quick"),
-    step("simulator", "CODEQ_SCENARIOS=.txt nice -n 19 cargo test --profile checked -p sim --test scenarios"),
-    step("simulator", "nice -n 19 cargo xtask determinism"),
-    step("simulator", "nice -n 19 cargo xtask sim --seed 1000 --seeds 40 --go-on"),
+const SCENARIOS: &[Step] = &[
+    step("sdks", "cargo xtask sdks --part scenarios"),
+    step("releases", "cargo xtask sdks --part released-sdk").after_changes_of(&[SERVER, RELEASED]),
+    step("releases", "cargo xtask sdks --part released-manual").after_changes_of(&[SERVER, RELEASED, SDKS]),
+];
+
+/// `cargo test` and clippy are the suite of the Rust SDK.
+const OTHER_SUITES: &[Step] = &[
+    suite("cargo xtask sdks java --part suite", &[SUITES, JAVA_SUITE]),
+    suite("cargo xtask sdks typescript --part suite", &[SUITES, TYPESCRIPT_SUITE]),
+    suite("cargo xtask sdks go --part suite", &[SUITES, GO_SUITE]),
+];
+
+const SIMULATIONS: &[Step] = &[
+    simulation("CODEQ_SCENARIOS=.txt nice -n 19 cargo test --profile checked -p sim --test scenarios"),
+    simulation("nice -n 19 cargo xtask determinism"),
+    simulation("nice -n 19 cargo xtask sim --seed 1000 --seeds 40 --go-on"),
 ];
 
 /// Before a release, after `ci`. `$CODEQ` is the file that the packages contain.
 pub(super) const RELEASE: &[Stage] = &[
-    // This step builds the released programs, which later ones use.
+    // The first step builds the released program and SDKs, which later ones use.
     Stage::Lanes(&[&[
         step("upgrade", "cargo xtask upgrade"),
         step("upgrade", "cargo xtask surface"),
-        step("upgrade", "cargo xtask programs"),
+        step("cross", "cargo xtask cross --quick"),
     ]]),
     Stage::Lanes(&[
         &[
@@ -141,7 +185,7 @@ pub(super) const RELEASE: &[Stage] = &[
             step("relay", "cargo xtask relay"),
         ],
         &[
-            step("sdks", "cargo xtask sdks --all-releases"),
+            step("sdks", "cargo xtask sdks"),
             step("sdks", "cd sdks/typescript; npm ci; npm run build; CODEQ_PROGRAM=$CODEQ npm run test:platforms"),
         ],
     ]),
@@ -153,6 +197,7 @@ pub(super) const RELEASE: &[Stage] = &[
         // These steps start and stop Docker.
         &[
             step("documents", "cargo xtask documents"),
+            step("documents", "cargo xtask documents --released"),
             step("packages", "cargo xtask image"),
             step("packages", "cargo xtask systemd"),
             step("packages", "cargo xtask kubernetes --only upgrade --only failures"),
@@ -202,9 +247,9 @@ pub(super) const SEARCHES: &[(u64, Step)] = &[
     (1, step("audit", "cargo xtask audit")),
     // A client that waits for a time limit instead of an event differs only in its duration.
     (30, step("timed", "CODEQ_TEST_TIMED=1 cargo test --workspace --no-fail-fast -- --test-threads 1")),
-    (60, step("timed", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases")),
+    (60, step("timed", "CODEQ_TEST_TIMED=1 cargo xtask sdks")),
     (15, step("timed", "CODEQ_TEST_TIMED=1 cargo xtask dashboard")),
-    (10, step("newest", "CODEQ_TEST_NEWEST=1 cargo xtask sdks --no-releases python")),
+    (10, step("newest", "CODEQ_TEST_NEWEST=1 cargo xtask sdks python --part suite --part scenarios")),
     (
         25,
         step(
@@ -234,6 +279,7 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
+    use crate::repository::root;
 
     fn repeatable() -> Vec<Step> {
         [CHECK, CI, RELEASE].map(steps).concat()
@@ -252,6 +298,18 @@ mod tests {
         }
         for command in crate::Arguments::command().get_subcommands() {
             assert!(called.contains(&command.get_name()), "no tier runs `cargo xtask {}`", command.get_name());
+        }
+    }
+
+    /// Goal: no folder of the SDKs can change without its tests and linters.
+    #[test]
+    fn every_sdk_is_the_input_of_a_suite() {
+        let suites = steps(CI).into_iter().filter(|step| step.job == "suites");
+        let inputs: Vec<&str> = suites.flat_map(|step| step.inputs.concat()).collect();
+        let folders = std::fs::read_dir(root().join("sdks")).unwrap().map(|entry| entry.unwrap().path());
+        for folder in folders.filter(|path| path.is_dir()) {
+            let path = folder.strip_prefix(root()).unwrap().to_str().unwrap();
+            assert!(path.starts_with("sdks/.") || inputs.contains(&path), "no suite runs after a change of {path}");
         }
     }
 

@@ -8,6 +8,9 @@ use anyhow::{Context, Result, bail};
 
 use crate::repository::root;
 
+/// The instruction of blocks that need containers.
+pub(super) const CONTAINERS: &str = "docker";
+
 /// A fenced code block.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Block {
@@ -29,8 +32,14 @@ impl Block {
     }
 
     /// Whether a reader does something with the block: runs it, saves it, or looks for it in another terminal.
-    pub(super) fn is_step(&self) -> bool {
+    fn is_step(&self) -> bool {
         self.language == "sh" || self.file().is_some() || self.how == "printed"
+    }
+
+    /// Whether the block runs in the namespaces of the documents: it is not skipped, and needs no other environment.
+    pub(super) fn runs_apart(&self) -> bool {
+        let instruction = self.how.split(' ').next().unwrap_or_default();
+        self.is_step() && !["skip", "kubernetes", "systemd", CONTAINERS].contains(&instruction)
     }
 }
 

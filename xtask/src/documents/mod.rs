@@ -31,10 +31,13 @@
 //!
 //! Commands in the text must exist and have the given flags. The same is checked for `cargo xtask` commands, which are
 //! not run.
+//!
+//! With `--released`, the documents are those of the last release; see `released`.
 
 mod blocks;
 mod commands;
 mod languages;
+mod released;
 mod session;
 mod shown;
 
@@ -46,6 +49,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::docker::{Engine, has_compose_plugin, printed};
+use crate::documents::blocks::CONTAINERS;
 pub(crate) use crate::documents::blocks::{Block, blocks};
 use crate::image;
 use crate::programs::{Folder, Program, build_hello};
@@ -57,6 +61,9 @@ pub(crate) struct DocumentsArgs {
     documents: Vec<String>,
     #[command(flatten)]
     program: Program,
+    /// Run the documents of the last release whose examples have changed since.
+    #[arg(long)]
+    released: bool,
     /// Set in the child process that runs in its own namespaces.
     #[arg(long, hide = true)]
     apart: bool,
@@ -135,9 +142,6 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "bench/peers/README.md",
 ];
 
-/// The instruction of blocks that need containers.
-const CONTAINERS: &str = "docker";
-
 /// Path of the example binary.
 const HELLO: &str = "target/debug/hello-cluster";
 
@@ -152,22 +156,31 @@ pub(crate) const PROGRAMS: &str = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 /// # Errors
 /// Fails if a command fails, does not exist, or prints other output than the document shows.
 pub(crate) fn run(args: &DocumentsArgs) -> Result<()> {
-    let unknown = args.documents.iter().find(|name| !DOCUMENTS.contains(&name.as_str()));
-    let name = unknown.map_or("", String::as_str);
-    ensure!(unknown.is_none(), "unknown document {name}; expected one of {}", DOCUMENTS.join(", "));
     let program = args.program.path()?;
     if args.apart {
         return apart(args, &program);
     }
-    let all: Vec<Vec<Block>> = args.chosen().map(blocks).collect::<Result<_>>()?;
+    if args.released {
+        let sources = Folder::new("released-manual")?;
+        return run_apart(&released::changed(&sources.0, &args.documents)?, &program, &["--released"]);
+    }
+    let unknown = args.documents.iter().find(|name| !DOCUMENTS.contains(&name.as_str()));
+    let name = unknown.map_or("", String::as_str);
+    ensure!(unknown.is_none(), "unknown document {name}; expected one of {}", DOCUMENTS.join(", "));
+    run_apart(&args.chosen().map(String::from).collect::<Vec<_>>(), &program, &[])?;
+    with_containers(args, &program)
+}
+
+/// Starts the child process that runs these documents in its own namespaces.
+fn run_apart(documents: &[String], program: &Path, flags: &[&str]) -> Result<()> {
+    let all: Vec<Vec<Block>> = documents.iter().map(|document| blocks(document)).collect::<Result<_>>()?;
     languages::install_for(all.iter().flatten())?;
     let own = std::env::current_exe()?;
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--net", "--mount", "--"]).arg(own).args(["documents", "--apart", "--program"]);
-    let status =
-        command.arg(&program).args(&args.documents).status().context("cannot run unshare; install util-linux")?;
-    ensure!(status.success(), "a document failed; see the error above");
-    with_containers(args, &program)
+    let status = command.arg(program).args(flags).args(documents).status();
+    ensure!(status.context("cannot run unshare; install util-linux")?.success(), "a document failed; see above");
+    Ok(())
 }
 
 /// Runs the blocks that need no containers.
@@ -175,7 +188,8 @@ fn apart(args: &DocumentsArgs, program: &Path) -> Result<()> {
     let folder = Folder::new("documents")?;
     let here = folder.within("here");
     set_apart(&folder, &here, program)?;
-    for document in args.chosen() {
+    let mut failed = Vec::new();
+    for document in &args.documents {
         // Every document starts without data.
         for entry in std::fs::read_dir("/var/lib")?.chain(std::fs::read_dir(&here)?) {
             let path = entry?.path();
@@ -186,22 +200,24 @@ fn apart(args: &DocumentsArgs, program: &Path) -> Result<()> {
             }
         }
         let begun = Instant::now();
-        let ran = one(document, &here).with_context(|| document)?;
-        let known = commands::check(document, program)?;
-        let seconds = begun.elapsed().as_secs_f64();
-        println!("{document}: {seconds:.1} s, {ran} blocks, checked {known} commands in the text");
+        // The text of the release also names commands that it has replaced.
+        let check_text = || if args.released { Ok(0) } else { commands::check(document, program) };
+        match one(document, &here).and_then(|ran| Ok((ran, check_text()?))) {
+            Ok((ran, known)) => {
+                let seconds = begun.elapsed().as_secs_f64();
+                println!("{document}: {seconds:.1} s, {ran} blocks, checked {known} commands in the text");
+            }
+            Err(error) => failed.push(format!("{document}: {error:#}")),
+        }
     }
+    ensure!(failed.is_empty(), "{}", failed.join("\n\n"));
     Ok(())
 }
 
 /// Runs a document. Returns the number of blocks that were run.
 fn one(document: &str, here: &Path) -> Result<usize> {
     let all = blocks(document)?;
-    let others = [CONTAINERS, "systemd"];
-    let is_run = |block: &&Block| {
-        !matches!(block.how.split_once(' '), Some(("skip" | "kubernetes", _))) && !others.contains(&block.how.as_str())
-    };
-    let all: Vec<&Block> = all.iter().filter(|block| block.is_step()).filter(is_run).collect();
+    let all: Vec<&Block> = all.iter().filter(|block| block.runs_apart()).collect();
     if all.iter().any(|block| block.text.contains(HELLO)) {
         std::fs::create_dir_all(here.join("target/debug"))?;
         std::os::unix::fs::symlink(build_hello()?, here.join(HELLO))?;

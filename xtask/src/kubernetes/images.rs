@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use crate::image::Rootfs;
 use crate::kubernetes::shell::bash;
 use crate::programs::Folder;
-use crate::releases::LATEST;
+use crate::release::RELEASE;
 use crate::tools::{AGE, RCLONE};
 
-/// Imports the images of `program`, of the latest release, of the backup job and of the pods' sandbox.
+/// Imports the images of `program`, of the last release, of the backup job and of the pods' sandbox.
 pub(super) fn import(program: &Path) -> Result<()> {
     // As in deploy/Dockerfile.scratch.
     let server = json!({
@@ -24,7 +24,7 @@ pub(super) fn import(program: &Path) -> Result<()> {
         "WorkingDir": "/var/lib/codeq",
         "Entrypoint": ["codeq"],
     });
-    for (version, program) in [(env!("CARGO_PKG_VERSION"), program), (LATEST.version, &LATEST.program(None))] {
+    for (version, program) in [(env!("CARGO_PKG_VERSION"), program), (RELEASE.version, &RELEASE.program())] {
         import_one(&format!("codeq:{version}"), &server, |rootfs| rootfs.fill(program))?;
     }
     import_one("pause:1", &json!({ "Entrypoint": ["/bin/sleep", "365d"] }), add_shell)?;

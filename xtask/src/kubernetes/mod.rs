@@ -23,7 +23,7 @@ use crate::kubernetes::cluster::{Cluster, HOME};
 use crate::kubernetes::operator::Operator;
 use crate::kubernetes::scenarios::Scenario;
 use crate::programs::{Folder, Program, install, target};
-use crate::releases::{self, LATEST};
+use crate::release;
 use crate::tools::{AGE, COREDNS, ETCD, HELM, KUBECTL, RCLONE};
 
 #[derive(Args)]
@@ -73,7 +73,7 @@ pub(crate) fn run(args: &KubernetesArgs) -> Result<()> {
 /// Installs the programs, which needs the machine's network, and then runs this command again without it.
 fn prepare(program: &Path) -> Result<()> {
     install(&NEEDS)?;
-    releases::program(&LATEST)?;
+    release::program()?;
     let folder = Folder::new("kubernetes")?;
     fs::create_dir(folder.within("bin"))?;
     symlink(program, folder.within("bin/codeq"))?;

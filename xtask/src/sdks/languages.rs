@@ -19,20 +19,6 @@ pub(crate) const SDK_DOCUMENTS: &[&str] = &[
     "sdks/typescript/examples/express/README.md",
 ];
 
-/// The steps that `--skip-unchanged` leaves out: a change of the server alone hardly affects them.
-pub(super) const OCCASIONAL: [&str; 4] = ["lint", "package", "boot3", "celery"];
-
-/// What these steps read besides the folder of their SDK.
-pub(super) const OCCASIONAL_INPUTS: &[&str] = &[
-    "bench/peers",
-    "deploy/monitoring/test",
-    "sdks/conformance",
-    "sdks/spring-boot",
-    "xtask/interop",
-    "xtask/site",
-    "xtask/src/sdks",
-];
-
 /// An SDK.
 pub(super) struct Sdk {
     pub(super) name: &'static str,
@@ -47,14 +33,15 @@ pub(super) struct Sdk {
     pub(super) language: &'static str,
     /// Documents, each with the file that its first program becomes.
     pub(super) programs: &'static [(&'static str, &'static str)],
-    /// Names and shell commands, in order. The steps `build` and `install` are enough for the subject.
+    /// Names and shell commands, in order. The steps `build` and `install` are enough for the subject, and the step
+    /// `readme` runs the README's program.
     pub(super) steps: &'static [(&'static str, &'static str)],
     /// Commands that run the producer and the worker of the manual. Empty if other tests run them.
     pub(super) producer: &'static str,
     pub(super) worker: &'static str,
     /// Command that runs the subject of the conformance scenarios.
     pub(super) subject: &'static str,
-    /// Its tests with the last release.
+    /// Its checks with the last release.
     pub(super) released: Released,
 }
 

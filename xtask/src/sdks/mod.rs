@@ -1,34 +1,32 @@
 //! `cargo xtask sdks`: builds, installs and tests the SDKs as their users do.
 //!
 //! Each SDK is a row of `languages::SDKS`. Its steps are shell commands, which `site` runs. The conformance scenarios
-//! follow, and then the tests with the last release (`released`). Languages run side by side.
+//! follow, and then the checks with the last release (`released`). Languages run side by side.
 
-mod exceptions;
 mod languages;
 mod maven;
 mod released;
 mod site;
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use serde_json::Value;
 
+use crate::exceptions::extract_edited;
 use crate::machine::machine;
 use crate::passes::Pass;
 use crate::programs::{self, Folder, HAPROXY, NGINX, Program, install};
-use crate::releases::{LATEST, RELEASES};
 use crate::repository::{output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
-use crate::sdks::languages::{GUIDES, OCCASIONAL, OCCASIONAL_INPUTS, SDKS, Sdk};
+use crate::sdks::languages::{SDKS, Sdk};
 pub(crate) use crate::sdks::maven::with_maven;
-use crate::sdks::released::{Pairing, Released};
-use crate::sdks::site::{Site, Step, is_set, write_program};
+use crate::sdks::site::{RELEASED_SOURCES, Site, Step, is_set, kept};
 
 #[derive(Args)]
 pub(crate) struct SdksArgs {
@@ -43,27 +41,34 @@ pub(crate) struct SdksArgs {
     #[arg(long, value_name = "MINUTES", num_args = 0..=1, require_equals = true, default_missing_value = "20")]
     #[arg(conflicts_with = "measure", value_parser = clap::value_parser!(u32).range(2..))]
     renewal: Option<u32>,
-    /// Only build, lint and run the SDK's own tests, without conformance scenarios and releases.
-    #[arg(long, conflicts_with_all = ["only", "all_releases"])]
-    quick: bool,
-    /// Only build the subject and run this conformance scenario. May be repeated.
-    #[arg(long, value_name = "SCENARIO", conflicts_with = "all_releases")]
+    /// Part to run; may be repeated. Default: all parts, or with --only the part `scenarios`.
+    #[arg(long, value_enum)]
+    part: Vec<Part>,
+    /// Run only this conformance scenario. May be repeated.
+    #[arg(long, value_name = "SCENARIO")]
     only: Vec<String>,
-    /// Test the compatibility with every release that has SDKs, not only with the last one.
-    /// Today's SDKs then also run the tests of each release since 0.4.0.
-    #[arg(long)]
-    all_releases: bool,
-    /// Do not test the compatibility with a release.
-    #[arg(long, conflicts_with = "all_releases")]
-    no_releases: bool,
-    /// Leave out the linters, the packaging and the older frameworks of an SDK that has not changed since they passed.
-    /// Do not run the released tests with today's SDK if its own tests include them unchanged.
-    #[arg(long)]
-    skip_unchanged: bool,
     /// Number of languages that run side by side. Default: 3, or 1 if the variable CODEQ_TEST_TIMED is set.
     #[arg(long)]
     jobs: Option<usize>,
 }
+
+/// A part of the tests of an SDK.
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Part {
+    /// The SDK's linters, packaging and own tests.
+    Suite,
+    /// The conformance scenarios, and the programs of the README and the guides.
+    Scenarios,
+    /// The conformance scenarios of the last release, with the SDK of that release.
+    ReleasedSdk,
+    /// The programs in the documents of the last release, with the new SDK.
+    ReleasedManual,
+    /// Celery's processes with the new SDK and that of the last release, side by side. Only for Python.
+    MixedCelery,
+}
+
+/// What the subjects of the last release depend on, besides that release.
+const KEPT_INPUTS: &[&str] = &[".python-version", "xtask/src/exceptions.rs", "xtask/src/sdks/released.rs"];
 
 /// Most steps of a language wait for servers or the disk while another language compiles.
 const SIDE_BY_SIDE: usize = 3;
@@ -97,43 +102,59 @@ const TASKS_PER_SECOND: u32 = 20_000;
 /// # Errors
 /// Fails if a program cannot be installed or a step fails.
 pub(crate) fn run(args: &SdksArgs) -> Result<()> {
-    let chosen = choose(&args.languages, if args.quick { harness::require } else { install })?;
+    let chosen = choose(&args.languages)?;
     let program = if args.measure.is_some() { args.program.optimised()? } else { args.program.path()? };
-    // Outside the checkout, so that no tool finds the checkout's settings or packages in a parent folder.
-    let outside = Folder::below(&std::env::temp_dir(), "sdks")?;
+    let outside = prepare(&program)?;
     let folder = &outside.0;
-    copy_sdks(folder)?;
-    std::fs::create_dir(folder.join("bin"))?;
-    symlink(&program, folder.join("bin/codeq"))?;
-
     if let Some(seconds) = args.measure {
         return measure(&chosen, seconds, folder, &program);
     }
     if let Some(minutes) = args.renewal {
         return renewal(&chosen, minutes, folder, &program);
     }
-    if !args.quick {
+    let parts = match &args.part[..] {
+        [] if args.only.is_empty() => Part::value_variants(),
+        [] => &[Part::Scenarios],
+        parts => parts,
+    };
+    if parts.contains(&Part::Scenarios) || parts.contains(&Part::ReleasedSdk) {
         install(&[HAPROXY, NGINX])?;
     }
-    let skips_releases = args.no_releases || args.quick || !args.only.is_empty();
-    let releases = if skips_releases { Vec::new() } else { extract(args.all_releases, folder)? };
+    if parts.iter().any(|part| ![Part::Suite, Part::Scenarios].contains(part)) {
+        extract_edited(&folder.join(RELEASED_SOURCES))?;
+    }
     let site = Site { folder, program: &program, measured: 0, only: &args.only };
-    releases.iter().filter_map(Sources::defaults).try_for_each(|defaults| site.provide_defaults(defaults))?;
     let jobs = args.jobs.unwrap_or(if is_set("CODEQ_TEST_TIMED") { 1 } else { SIDE_BY_SIDE });
+    side_by_side(&chosen, jobs, |sdk| test(sdk, &site, parts))
+}
+
+/// Returns a program for each SDK of the last release that runs its conformance subject. Builds the missing ones.
+///
+/// # Errors
+/// Fails if a language cannot be installed or an SDK does not build.
+pub(crate) fn released_subjects(program: &Path) -> Result<Vec<PathBuf>> {
+    let (all, outside) = (choose(&[])?, prepare(program)?);
+    extract_edited(&outside.within(RELEASED_SOURCES))?;
+    let site = Site { folder: &outside.0, program, measured: 0, only: &[] };
+    side_by_side(&all, SIDE_BY_SIDE, |sdk| keep_released_subject(sdk, &site))?;
+    Ok(all.iter().map(|sdk| kept(sdk).join("subject")).collect())
+}
+
+/// Runs `check` for each SDK, also after a failure, and for up to `jobs` SDKs at a time.
+fn side_by_side(sdks: &[&Sdk], jobs: usize, check: impl Fn(&Sdk) -> Result<()> + Sync) -> Result<()> {
     let (next, begun) = (AtomicUsize::new(0), Instant::now());
     let failures = std::thread::scope(|scope| {
         let job = || {
             let mut failures = Vec::new();
-            while let Some(sdk) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let pair_all = |()| releases.iter().try_for_each(|release| pair(sdk, &site, release, args));
-                failures.extend(test(sdk, &site, args).and_then(pair_all).with_context(|| sdk.name).err());
+            while let Some(sdk) = sdks.get(next.fetch_add(1, Ordering::Relaxed)) {
+                failures.extend(check(sdk).with_context(|| sdk.name).err());
             }
             failures
         };
         let jobs: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(job)).collect();
         jobs.into_iter().flat_map(|job| job.join().expect("a job does not panic")).collect::<Vec<_>>()
     });
-    println!("{} SDKs, {:.1} s", chosen.len(), begun.elapsed().as_secs_f64());
+    println!("{} SDKs, {:.1} s", sdks.len(), begun.elapsed().as_secs_f64());
     let texts: Vec<String> = failures.iter().map(|failure| format!("{failure:#}")).collect();
     ensure!(texts.is_empty(), "{}", texts.join("\n\n"));
     Ok(())
@@ -144,22 +165,39 @@ fn build_steps(sdk: &Sdk) -> impl Iterator<Item = Step> {
     sdk.steps.iter().copied().filter(|(name, _)| ["build", "install"].contains(name))
 }
 
-/// Returns the SDKs of these languages, or all without a language, and lets `provide` find their programs.
-fn choose(languages: &[String], provide: fn(&[(&str, &str)]) -> Result<()>) -> Result<Vec<&'static Sdk>> {
+/// The steps that run the programs of the README and the guides, unless other tests run them.
+fn program_steps(sdk: &Sdk) -> impl Iterator<Item = Step> {
+    let readme = sdk.steps.iter().copied().filter(|(name, _)| *name == "readme");
+    readme.chain((!sdk.producer.is_empty()).then_some(("manual", MANUAL)))
+}
+
+/// Returns the SDKs of these languages, or all without a language, and installs the programs that they need.
+fn choose(languages: &[String]) -> Result<Vec<&'static Sdk>> {
     let names = || SDKS.iter().map(|sdk| sdk.name);
     if let Some(unknown) = languages.iter().find(|name| !names().any(|known| known == *name)) {
         bail!("unknown language {unknown}; expected one of {}", names().collect::<Vec<_>>().join(", "));
     }
     let is_chosen = |sdk: &&Sdk| languages.is_empty() || languages.iter().any(|name| name == sdk.name);
     let chosen: Vec<&Sdk> = SDKS.iter().filter(is_chosen).collect();
-    provide(&chosen.iter().flat_map(|sdk| sdk.needs).copied().collect::<Vec<_>>())?;
+    install(&chosen.iter().flat_map(|sdk| sdk.needs).copied().collect::<Vec<_>>())?;
     Ok(chosen)
 }
 
-/// Copies the files that git tracks or would add: the SDKs, and the programs that their linters also check.
+/// Creates the folder of a [`Site`]. It is outside the checkout, so that no tool finds the checkout's settings or
+/// packages in a parent folder.
+fn prepare(program: &Path) -> Result<Folder> {
+    let outside = Folder::below(&std::env::temp_dir(), "sdks")?;
+    copy_sdks(&outside.0)?;
+    std::fs::create_dir(outside.within("bin"))?;
+    symlink(program, outside.within("bin/codeq"))?;
+    Ok(outside)
+}
+
+/// Copies the files that git tracks or would add: the SDKs, the programs that their linters also check, and the file
+/// from which a version manager selects Python.
 fn copy_sdks(folder: &Path) -> Result<()> {
     let list = ["ls-files", "--cached", "--others", "--exclude-standard"];
-    let paths = ["sdks", "package.json", "bench/peers/sdks", "xtask/interop", "xtask/site"];
+    let paths = ["sdks", "package.json", ".python-version", "bench/peers/sdks", "xtask/interop", "xtask/site"];
     let listed = output(Command::new("git").args(list).args(paths))?;
     for file in listed.lines() {
         let to = folder.join(file);
@@ -169,103 +207,49 @@ fn copy_sdks(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The sources of a release.
-struct Sources {
-    version: &'static str,
-    commit: &'static str,
-    /// The two copies differ in their `exceptions`.
-    for_todays_sdk: PathBuf,
-    for_released_sdk: PathBuf,
-}
-
-impl Sources {
-    /// The setting `defaults` that its programs need with today's SDK, unless they work without it.
-    fn defaults(&self) -> Option<&'static str> {
-        (self.version == "0.4.0").then_some("0.4")
-    }
-}
-
-/// Extracts the last release, or all that have SDKs, into `folder`.
-fn extract(is_all: bool, folder: &Path) -> Result<Vec<Sources>> {
-    let mut extracted = Vec::new();
-    for release in RELEASES.iter().rev().take(if is_all { usize::MAX } else { 1 }) {
-        let version = release.version;
-        let copy = |kind: &str, is_for_released_sdk: bool| {
-            let folder = folder.join(format!("release-{version}-{kind}"));
-            release.extract(&folder)?;
-            exceptions::apply(version, &folder, is_for_released_sdk).map(|()| folder)
-        };
-        let (for_todays_sdk, for_released_sdk) = (copy("programs", false)?, copy("sdk", true)?);
-        if for_todays_sdk.join("sdks/conformance").exists() {
-            extracted.push(Sources { version, commit: release.commit, for_todays_sdk, for_released_sdk });
+/// Runs these parts of the tests of an SDK.
+fn test(sdk: &Sdk, site: &Site<'_>, parts: &[Part]) -> Result<()> {
+    let has = |part: Part| parts.contains(&part);
+    if has(Part::Suite) || has(Part::Scenarios) {
+        let mut steps: Vec<Step> = build_steps(sdk).collect();
+        if has(Part::Scenarios) && site.only.is_empty() {
+            steps.extend(program_steps(sdk));
         }
-    }
-    ensure!(!extracted.is_empty(), "the last release has no SDKs");
-    Ok(extracted)
-}
-
-/// The step that runs the programs of the manual, unless other tests run them.
-fn manual(sdk: &Sdk) -> Option<Step> {
-    (!sdk.producer.is_empty()).then_some(("manual", MANUAL))
-}
-
-/// Tests today's SDK.
-fn test(sdk: &Sdk, site: &Site<'_>, args: &SdksArgs) -> Result<()> {
-    let place = site.today(sdk)?;
-    let conformance = (!args.quick).then_some(("conformance", CONFORMANCE));
-    if !args.only.is_empty() {
-        return site.run_steps(&place, build_steps(sdk).chain(conformance)).map(drop);
-    }
-    let pass = Pass::of(sdk.name, &[&[sdk.folder], OCCASIONAL_INPUTS].concat(), None)?;
-    let is_unchanged = args.skip_unchanged && pass.is_recorded();
-    let (skipped, own): (Vec<Step>, _) =
-        sdk.steps.iter().partition(|step| is_unchanged && OCCASIONAL.contains(&step.0));
-    skipped.iter().for_each(|(name, _)| println!("{:28} {name:12} unchanged", sdk.name));
-    site.run_steps(&place, own.into_iter().chain(manual(sdk)).chain(conformance))?;
-    if args.skip_unchanged { pass.record() } else { Ok(()) }
-}
-
-/// Tests the compatibility of an SDK with a release, in both directions at once.
-fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources, args: &SdksArgs) -> Result<()> {
-    let Released { suite, programs, sdk: released_sdk } = &sdk.released;
-    let place = |kind: &str, pairing: &Pairing, sources: &Path| {
-        let place = site.place(sdk, format!("{}-{}-{kind}", sdk.name, release.version), pairing.subject)?;
-        symlink(sources, place.folder.join("release"))?;
-        anyhow::Ok(place)
-    };
-    let if_latest = |step: Step| (release.version == LATEST.version).then_some(step);
-    let with_todays_sdk = || {
-        let mut place = place("programs", programs, &release.for_todays_sdk)?;
-        place.defaults = release.defaults();
-        // In 0.3.0, only the guides and the READMEs have programs.
-        let is_released = |document: &str| {
-            release.version != "0.3.0" || GUIDES.contains(&document) || document.starts_with(sdk.folder)
-        };
-        for (document, file) in sdk.programs.iter().filter(|(document, _)| is_released(document)) {
-            write_program(sdk, &release.for_todays_sdk.join(document), &place.folder.join(file))?;
+        if has(Part::Suite) {
+            let others: Vec<Step> = sdk.steps.iter().copied().filter(|step| !steps.contains(step)).collect();
+            steps.extend(others);
         }
-        let mut steps = Vec::from_iter([("build", programs.build)].into_iter().chain(manual(sdk)));
-        let changed = ["diff", "--name-only", "--diff-filter=a", release.commit, "--", "sdks/conformance"];
-        if args.skip_unchanged && output(Command::new("git").args(changed).args(*suite))?.is_empty() {
-            println!("{:28} has run the tests of {} as its own", sdk.name, release.version);
-        } else {
-            steps.push(("conformance", released::PROGRAM_SCENARIOS));
-            steps.extend((release.version != "0.3.0").then_some(("tests", programs.tests)));
-        }
-        site.run_steps(&place, steps)
-    };
-    let with_released_sdk = || {
-        let steps = [("build", released_sdk.build), ("conformance", released::SDK_SCENARIOS)];
-        let place = place("sdk", released_sdk, &release.for_released_sdk)?;
-        site.run_steps(&place, steps.into_iter().chain(if_latest(("tests", released_sdk.tests))))
-    };
-    if harness::is_timed() {
-        return with_todays_sdk().and(with_released_sdk()).map(drop);
+        steps.extend(has(Part::Scenarios).then_some(("conformance", CONFORMANCE)));
+        site.run_steps(&site.today(sdk)?, steps)?;
     }
-    std::thread::scope(|scope| {
-        let other = scope.spawn(with_released_sdk);
-        with_todays_sdk().and(other.join().expect("a pairing does not panic")).map(drop)
-    })
+    if has(Part::ReleasedSdk) {
+        keep_released_subject(sdk, site)?;
+        site.run_steps(&site.released(sdk, "sdk")?, [("conformance", released::SCENARIOS)])?;
+    }
+    if has(Part::ReleasedManual) {
+        let steps = build_steps(sdk).chain(program_steps(sdk)).chain([("examples", sdk.released.examples)]);
+        site.run_steps(&site.released(sdk, "manual")?, steps)?;
+    }
+    if has(Part::MixedCelery) && sdk.name == "python" {
+        site.run_steps(&site.released(sdk, "celery")?, build_steps(sdk).chain([("mixed", released::MIXED_CELERY)]))?;
+    }
+    Ok(())
+}
+
+/// Builds the subject of the last release with the SDK of that release, unless the build folder has it.
+fn keep_released_subject(sdk: &Sdk, site: &Site<'_>) -> Result<()> {
+    let (folder, pass) = (kept(sdk), Pass::of(&format!("released subject of {}", sdk.name), KEPT_INPUTS, None)?);
+    let script = folder.join("subject");
+    if script.exists() && pass.is_recorded() {
+        return Ok(());
+    }
+    // An interrupted or outdated build has left this folder, if it exists.
+    let _ = std::fs::remove_dir_all(&folder);
+    std::fs::create_dir_all(&folder)?;
+    site.run_steps(&site.released(sdk, "subject")?, [("build", sdk.released.build)])?;
+    std::fs::write(&script, format!("#!/bin/sh\nKEPT=$(dirname \"$0\")\nexec {}\n", sdk.released.subject))?;
+    std::fs::set_permissions(script, std::fs::Permissions::from_mode(0o755))?;
+    pass.record()
 }
 
 /// Installs the compilers and interpreters that the SDKs need, if they are missing.

@@ -1,196 +1,133 @@
-//! Compatibility with a release: its programs and tests with today's SDKs, and its SDKs and their tests with today's
-//! server.
+//! Compatibility with the last release: its SDKs with the new server, and the programs of its manual with the new SDKs.
 //!
-//! The runner and the scenarios are those of the release, because they state what it promised. Each pairing has a
-//! folder beside that of its language, whose steps have run before, and a link `release` to the released sources.
-//! `exceptions` lists the tests that do not run unchanged.
+//! The scenarios and the programs are those of the release, because they state what it promised. The folder of each
+//! step has a link `release` to its sources. `exceptions` lists what does not run unchanged.
 
 use crate::sdks::maven::with_maven;
 
-/// Runs the scenarios of the release. Before 0.5.0, many of them bound a duration, so only a timed run plays more than
-/// those of a list, and none plays the given one.
-macro_rules! scenarios_except {
-    ($excepted:literal) => {
+/// Runs the scenarios of the release with the subject that [`Released::build`] has kept.
+pub(super) const SCENARIOS: &str = r#"python3 release/sdks/conformance/run.py --program "$CODEQ_PROGRAM" \
+    --subject "$KEPT/subject" $ONLY"#;
+
+/// Runs Celery's workflows with one worker of each version, and with a producer of either version.
+pub(super) const MIXED_CELERY: &str = r#"venv/bin/pip install --quiet --no-compile "$(echo dist/*.whl)[dev]"
+    released=$PWD/release/sdks/python/src
+    mixed=(venv/bin/pytest "$SDK/tests/test_celery_canvases.py" -k same_results)
+    CODEQ_OTHER_SDK=$released "${mixed[@]}"
+    CODEQ_OTHER_SDK=$SDK/src PYTHONPATH=$released "${mixed[@]}""#;
+
+/// The shell commands of one language.
+pub(super) struct Released {
+    /// Builds the SDK and the subject of the release, and copies what the subject needs into the folder `$KEPT`.
+    pub(super) build: &'static str,
+    /// Runs that subject. `$KEPT` is the only variable.
+    pub(super) subject: &'static str,
+    /// Runs the programs of the release's documents that `Sdk::programs` does not list. The new SDK is built.
+    pub(super) examples: &'static str,
+}
+
+/// A step in a workspace with the additional member `$name`, whose manifest ends with `[dependencies]`.
+///
+/// The workspace links to the members of the checkout. So cargo selects the features with which it has built the
+/// dependencies for the tests, and does not build them again.
+macro_rules! with_member {
+    ($name:literal, $script:literal) => {
         concat!(
-            "excepted=",
-            $excepted,
-            r#"
-            runner=(python3 release/sdks/conformance/run.py)
-            names='create|create_many|create_repeated|session|refusals|token|outcomes|values|dead_letter|error_details'
-            names+='|dependencies|schedule|many_tasks|logs|drain'
-            [ -z "${CODEQ_TEST_TIMED:-}" ] || names='\w+'
-            ! grep -rq CODEQ_TEST_TIMED release/sdks/conformance || { names='\w+'; excepted=; }
-            only=$("${runner[@]}" --list | grep -Eo "^($names) " | grep -vx "$excepted " | sed 's/^/--only=/')
-            "${runner[@]}" --program "$CODEQ_PROGRAM" --subject "$SUBJECT" $only"#
+            "name=",
+            $name,
+            r#"; member=examples/$name
+            mkdir -p $member/{examples,src}
+            cp "$CHECKOUT"/Cargo.{toml,lock} .
+            ln -s "$CHECKOUT"/examples/* examples
+            for entry in "$CHECKOUT"/{.cargo,*}; do [ -e "${entry##*/}" ] || ln -s "$entry" .; done
+            printf '%s\n' '[package]' "name = '$name'" 'edition = "2024"' '[dependencies]' \
+                {serde,serde_json,tokio,tracing,tracing-subscriber}'={ version = "*", default-features = false }' \
+                > $member/Cargo.toml
+            "#,
+            $script
         )
     };
 }
 
-/// For the SDK of the release.
-pub(super) const SDK_SCENARIOS: &str = scenarios_except!("");
-
-/// For today's SDK. The scenario `session` of 0.4.0 expects sequences without a random part, which no program can see.
-/// Today's scenario of that name takes its place.
-pub(super) const PROGRAM_SCENARIOS: &str = scenarios_except!("session");
-
-/// The subject of the release, built with some SDK.
-pub(super) struct Pairing {
-    /// Shell commands that build it.
-    pub(super) build: &'static str,
-    /// Command that runs it.
-    pub(super) subject: &'static str,
-    /// Shell commands that run the tests of the release with the same SDK, after the build.
-    pub(super) tests: &'static str,
-}
-
-/// The two pairings of a language.
-pub(super) struct Released {
-    /// The tests and the subject of the SDK, as paths for git.
-    pub(super) suite: &'static [&'static str],
-    /// With today's SDK. The folder contains the programs of the release's README and manual, which are built too.
-    pub(super) programs: Pairing,
-    /// With the SDK of the release.
-    pub(super) sdk: Pairing,
-}
-
-/// The pairing `name`, with the crate `codeq-client` of the sources in the given folder.
-///
-/// It is a further member of a workspace that links to the members of the checkout. So cargo selects the features with
-/// which it has built the dependencies for the tests, and does not build them again. For the tests, its library is
-/// today's test server, compiled with that client, and its dependency on the program selects the features. That server
-/// reads no variables, so its copy gets the setting `defaults`.
-macro_rules! rust_pairing {
-    ($name:literal, $sources:literal) => {
-        Pairing {
-            build: concat!(
-                "name=",
-                $name,
-                " sources=",
-                $sources,
-                r#"
-                mkdir -p examples/$name/{examples,src,tests}
-                ln -sf "$CHECKOUT"/{.cargo,compat,crates,dashboard,rust-toolchain.toml,tools,xtask} .
-                ln -sf "$CHECKOUT"/examples/* examples
-                cp "$CHECKOUT"/Cargo.{toml,lock} .
-                cp release/crates/client/examples/conformance.rs examples/$name/examples/$name.rs
-                printf '%s\n' '[package]' "name = '$name'" 'edition = "2024"' '[dependencies]' \
-                    "codeq-client.path = '$sources/crates/client'" "tls.path = '$sources/crates/tls'" \
-                    {serde,serde_json,tokio,tracing,tracing-subscriber}'={ version = "*", default-features = false }' \
-                    > examples/$name/Cargo.toml
-                cargo build --workspace --example $name --target-dir "$BUILT"
-                cp "$BUILT/debug/examples/$name" subject"#
-            ),
-            subject: "./subject",
-            tests: concat!(
-                "name=",
-                $name,
-                r#"
-                cp -r release/crates/client/tests/it examples/$name/tests
-                touch examples/$name/tests/it/shapes.rs
-                cp -r crates/testserver/src examples/$name
-                if [ -n "$DEFAULTS" ]; then
-                    setting="(\"defaults\", \"$DEFAULTS\")"
-                    sed -i "s/settings.iter().copied()/&.chain([$setting])/" examples/$name/src/lib.rs
-                    grep -F "$setting" examples/$name/src/lib.rs
-                fi
-                printf '%s\n' {base,bytes,codeq,config,harness,server,tempfile}.workspace=true \
-                    {http-body-util,hyper,hyper-util}.workspace=true \
-                    'anyhow="1"' '[lib]' 'name="codeq_testserver"' >> examples/$name/Cargo.toml
-                cargo test --package $name --test it --target-dir "$BUILT""#
-            ),
-        }
-    };
-}
-
 pub(super) const RUST: Released = Released {
-    suite: &["crates/client/tests", "crates/client/examples"],
-    programs: rust_pairing!("released_programs", "$PWD"),
-    sdk: rust_pairing!("released_sdk", "$(realpath release)"),
+    build: with_member!(
+        "released_sdk",
+        r#"cp release/crates/client/examples/conformance.rs $member/examples/$name.rs
+        crates=$(realpath release/crates)
+        printf '%s\n' "codeq-client.path = '$crates/client'" "tls.path = '$crates/tls'" >> $member/Cargo.toml
+        cargo build --workspace --example $name --target-dir "$BUILT"
+        cp "$BUILT/debug/examples/$name" "$KEPT/conformance""#
+    ),
+    subject: r#""$KEPT/conformance""#,
+    // The dependency on the program selects the features.
+    examples: with_member!(
+        "released_manual",
+        r#"printf '%s\n' {codeq,codeq-client,codeq-testserver}.workspace=true 'anyhow="1"' >> $member/Cargo.toml
+        for page in crates/client/README.md docs/use/{producers,workers,testing}.md; do
+            printf '#[doc = include_str!("%s")] pub mod %s {}\n' "$PWD/release/$page" "$(basename ${page,,} .md)"
+        done > $member/src/lib.rs
+        cargo test --package $name --doc --target-dir "$BUILT""#
+    ),
 };
 
 pub(super) const JAVA: Released = Released {
-    suite: &["sdks/java/src/test", "sdks/spring-boot/src/test"],
-    programs: Pairing {
-        build: "cp ../java/codeq.jar .
-            javac -cp codeq.jar -d classes *.java release/sdks/java/src/test/java/codeq/conformance/*.java",
-        subject: "java -cp codeq.jar:classes codeq.conformance.Conformance",
-        tests: with_maven!(
-            r#"for module in java spring-boot; do
-                mkdir -p $module/src
-                cp "$SDKS"/$module/{pom.xml,[A-Z]*} $module
-                cp -r "$SDKS/$module/src/main" release/sdks/$module/src/test $module/src
-                maven -f $module test
-            done"#
-        ),
-    },
-    sdk: Pairing {
-        build: with_maven!(
-            "maven -f release/sdks/java -DskipTests install; cp release/sdks/java/target/codeq-*.jar codeq.jar"
-        ),
-        subject: "java -cp codeq.jar:release/sdks/java/target/test-classes codeq.conformance.Conformance",
-        tests: with_maven!("maven -f release/sdks/java surefire:test; maven -f release/sdks/spring-boot package"),
-    },
+    build: with_maven!(
+        r#"cd release/sdks/java; find src/test -name '*.java' -not -path '*/conformance/*' -delete
+        maven -DskipTests package
+        cp target/codeq-*.jar "$KEPT/codeq.jar"; cp -r target/test-classes "$KEPT/classes""#
+    ),
+    subject: r#"java -cp "$KEPT/codeq.jar:$KEPT/classes" codeq.conformance.Conformance"#,
+    // One build of three modules installs nothing, so the SDK's own tests can use Maven's repository meanwhile.
+    examples: with_maven!(
+        r#"for module in java spring-boot; do
+            mkdir -p $module/src; cp "$SDKS"/$module/{pom.xml,[A-Z]*} $module
+            cp -r "$SDKS/$module/src/main" $module/src
+        done
+        (cd release/sdks; tests=java/src/test/java
+            cp -r --parents $tests/{example,codeq/{opentelemetry,TestServerTest.java}} "$OLDPWD")
+        rm java/src/test/java/example/ReadmeTest.java
+        # The README shows only the first test of this class.
+        sed -i '0,/^    }$/b; /^}$/!d' java/src/test/java/codeq/TestServerTest.java
+        cp -r release/sdks/java/examples/spring-boot shop
+        sed -i "s/<version>$RELEASED_VERSION</<version>$VERSION</" shop/pom.xml
+        echo '<project><modelVersion>4.0.0</modelVersion><groupId>manual</groupId><artifactId>manual</artifactId>
+            <version>1</version><packaging>pom</packaging>
+            <modules><module>java</module><module>spring-boot</module><module>shop</module></modules>
+            </project>' > pom.xml
+        maven package"#
+    ),
 };
 
 pub(super) const TYPESCRIPT: Released = Released {
-    suite: &["sdks/typescript/test", "sdks/typescript/conformance.ts"],
-    programs: Pairing {
-        build: "cp ../typescript/package.json release/sdks/typescript/conformance.ts .
-            ln -sf ../typescript/node_modules .
-            \"$SDK/node_modules/.bin/tsc\" --strict --skipLibCheck --target es2022 --module nodenext --types node \
-                --typeRoots \"$SDK/node_modules/@types\" *.ts",
-        subject: "node conformance.js",
-        tests: r#"mkdir sdk; cp -r "$SDK"/{src,*.js,*.json} release/sdks/typescript/test sdk; cd sdk
-            ln -s "$SDK/node_modules" .; npm test"#,
-    },
-    sdk: Pairing {
-        build: "cd release/sdks/typescript; ln -sf \"$SDK/node_modules\" .; node_modules/.bin/tsc --noCheck
-            [ ! -e build-package.js ] || node build-package.js",
-        subject: "node release/sdks/typescript/dist/conformance.js",
-        tests: "cd release/sdks/typescript; npm test --ignore-scripts",
-    },
+    build: r#"cd release/sdks/typescript; npm ci --no-audit --no-fund
+        node_modules/.bin/tsc --noCheck; node build-package.js
+        cp -r package.json dist "$KEPT""#,
+    subject: r#"node "$KEPT/dist/conformance.js""#,
+    examples: r#"mkdir sdk; cp -r release/sdks/typescript/{README.md,test,tsconfig.json} "$SDK"/{src,package.json} sdk
+        cd sdk; ln -s "$SDK/node_modules" .; node_modules/.bin/tsc --noCheck; cp -r "$SDK"/dist/{src,cjs} dist
+        node --test --test-name-pattern 'snippets of the README' dist/test/package.test.js | tee printed
+        grep -q 'snippets of the README' printed"#,
 };
 
 pub(super) const PYTHON: Released = Released {
-    suite: &["sdks/python", ":!sdks/python/src", ":!sdks/python/pyproject.toml"],
-    programs: Pairing {
-        build: "ln -sf ../python/venv .
-            venv/bin/python mail.py
-            PYTHONPATH=release/sdks/python/examples venv/bin/python -c 'import shop'",
-        subject: "venv/bin/python release/sdks/python/conformance.py",
-        tests: r#"mkdir sdk; cp -r "$SDK"/{src,pyproject.toml} release/sdks/python/{README.md,examples,tests} sdk
-            ln -s release/sdks/conformance .; export CHECKOUT=$PWD/release; cd sdk
-            ../venv/bin/pytest"#,
-    },
-    sdk: Pairing {
-        build: "../python/venv/bin/pip install --quiet --no-compile --target packages release/sdks/python",
-        subject: "env PYTHONPATH=packages python3 release/sdks/python/conformance.py",
-        tests: r#"export PYTHONPATH=$PWD/packages CHECKOUT=$PWD/release; tools=$PWD/../python; cd release/sdks/python
-            "$tools/venv/bin/pytest"
-            if [ -e src/codeq/celery/values.py ]; then # From 0.5.0 on, Celery's processes can be mixed.
-                mixed=("$tools/venv/bin/pytest" "$SDK/tests/test_celery_canvases.py" -k same_results)
-                CODEQ_OTHER_SDK=$SDK/src "${mixed[@]}"
-                CODEQ_OTHER_SDK=$PYTHONPATH PYTHONPATH= "${mixed[@]}"
-            fi"#,
-    },
+    build: r#"python3 -m venv venv
+        venv/bin/pip install --quiet --target "$KEPT/packages" release/sdks/python
+        cp release/sdks/python/conformance.py "$KEPT""#,
+    subject: r#"env PYTHONPATH="$KEPT/packages" python3 "$KEPT/conformance.py""#,
+    // The automatic fixtures use private names, and these tests do not need them.
+    examples: r#"venv/bin/pip install --quiet --no-compile fastapi pytest "$(echo dist/*.whl)[django]"
+        mkdir sdk; cp -r release/sdks/python/{README.md,tests} sdk; ln -s release/sdks/conformance .
+        sed -i 's/(autouse=True)//' sdk/tests/conftest.py
+        CHECKOUT=$PWD/release venv/bin/pytest sdk/tests/test_{documents,django_worker}.py -k 'documents or page'"#,
 };
 
 pub(super) const GO: Released = Released {
-    suite: &["sdks/go/*_test.go", "sdks/go/conformance"],
-    programs: Pairing {
-        build: "cp -r ../go/go.* release/sdks/go/{conformance,examples/shop} .
-            go build -o bin/ ./...
-            go test -count=1 ./shop",
-        subject: "bin/conformance",
-        tests: r#"cp -r "$SDK" sdk; find sdk -name '*_test.go' -delete
-            (cd release/sdks/go; find . -name '*_test.go' -exec cp --parents --target-directory "$OLDPWD/sdk" {} +)
-            for module in . codeqotel; do go -C sdk/$module test -count=1 -vet=off -parallel=16 ./...; done"#,
-    },
-    sdk: Pairing {
-        build: "go build -C release/sdks/go -o \"$PWD/subject\" ./conformance",
-        subject: "./subject",
-        tests: "for module in . codeqotel; do
-                go -C release/sdks/go/$module test -count=1 -vet=off -parallel=16 ./...
-            done",
-    },
+    build: r#"go build -C release/sdks/go -o "$KEPT/conformance" ./conformance"#,
+    subject: r#""$KEPT/conformance""#,
+    examples: r#"cp -r "$SDK" sdk; find sdk -name '*_test.go' -delete; rm sdk/examples/*/*.go
+        (cd release/sdks/go; cp --parents {example*,fixture}_test.go codeqotel/*_test.go examples/*/*.go "$OLDPWD/sdk")
+        sed -En '/^func (must|expect)\[/,/^}/p' release/sdks/go/server_test.go >> sdk/fixture_test.go
+        for module in . codeqotel examples/sentry; do
+            go -C sdk/$module test -count=1 -vet=off -skip WithoutTheProgram ./...
+        done"#,
 };

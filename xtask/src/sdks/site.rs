@@ -10,13 +10,14 @@
 //! | `ONLY` | the runner's options that select scenarios |
 //! | `CACHE` | a folder for downloads that outlasts the run |
 //! | `PRODUCER`, `WORKER`, `SUBJECT` | the commands that run these programs |
-//! | `DEFAULTS` | the setting `defaults` of all servers, or nothing |
+//! | `KEPT` | the folder that keeps the subject of the last release |
+//! | `VERSION`, `RELEASED_VERSION` | the versions of this tree and of the last release |
 //! | `CODEQ_ENDPOINTS` | the URL of the server |
-//! | `CODEQ_PROGRAM` | the `codeq` binary, which is also on the `PATH`; with `DEFAULTS`, a script that runs it |
+//! | `CODEQ_PROGRAM` | the `codeq` binary, which is also on the `PATH` |
 //!
 //! A step runs once. The package clients repeat failed downloads themselves.
 
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -25,6 +26,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::documents::blocks;
 use crate::programs;
+use crate::release::RELEASE;
 use crate::repository::{as_its_user, root};
 use crate::sdks::languages::{GUIDES, Sdk};
 
@@ -39,6 +41,9 @@ const STEP_MAX: &str = "3600";
 
 /// The versions of all Python packages that steps install, in the copy of the SDKs.
 const CONSTRAINTS: &str = "sdks/python/constraints.txt";
+
+/// The sources of the last release, in the folder of the site.
+pub(super) const RELEASED_SOURCES: &str = "release";
 
 /// What the steps of all SDKs share.
 pub(super) struct Site<'a> {
@@ -56,48 +61,35 @@ pub(super) struct Site<'a> {
 pub(super) struct Place<'a> {
     sdk: &'a Sdk,
     name: String,
-    pub(super) folder: PathBuf,
-    subject: &'static str,
-    /// The setting `defaults` of its servers. It needs [`Site::provide_defaults`].
-    pub(super) defaults: Option<&'static str>,
+    folder: PathBuf,
 }
 
 impl Site<'_> {
-    /// Creates an empty place.
-    pub(super) fn place<'a>(&self, sdk: &'a Sdk, name: String, subject: &'static str) -> Result<Place<'a>> {
-        let folder = self.folder.join(&name);
-        std::fs::create_dir_all(&folder)?;
-        Ok(Place { sdk, name, folder, subject, defaults: None })
+    /// Creates the place of the new SDK, with the programs of its README and the manual.
+    pub(super) fn today<'a>(&self, sdk: &'a Sdk) -> Result<Place<'a>> {
+        self.place(sdk, sdk.name.into(), &root())
     }
 
-    /// Creates the place of today's SDK, with the programs of its README and the manual.
-    pub(super) fn today<'a>(&self, sdk: &'a Sdk) -> Result<Place<'a>> {
-        let place = self.place(sdk, sdk.name.into(), sdk.subject)?;
-        for (document, file) in sdk.programs {
-            write_program(sdk, &root().join(document), &place.folder.join(file))?;
-        }
+    /// Creates a place with a link to the sources of the last release, and with the programs of that release.
+    pub(super) fn released<'a>(&self, sdk: &'a Sdk, purpose: &str) -> Result<Place<'a>> {
+        let sources = self.folder.join(RELEASED_SOURCES);
+        let place = self.place(sdk, format!("{}-{}-{purpose}", sdk.name, RELEASE.version), &sources)?;
+        symlink(sources, place.folder.join("release"))?;
         Ok(place)
     }
 
-    /// Writes the script that runs the binary with this value of the setting `defaults`.
-    ///
-    /// A variable alone would not reach all servers: the harness of the scenarios and of Python's tests removes it.
-    pub(super) fn provide_defaults(&self, defaults: &str) -> Result<()> {
-        let script = self.program_with(Some(defaults));
-        std::fs::create_dir_all(script.parent().context("a file is in a folder")?)?;
-        let binary = self.program.display();
-        std::fs::write(&script, format!("#!/bin/sh\nCODEQ_DEFAULTS={defaults} exec '{binary}' \"$@\"\n"))?;
-        Ok(std::fs::set_permissions(script, std::fs::Permissions::from_mode(0o755))?)
-    }
-
-    fn program_with(&self, defaults: Option<&str>) -> PathBuf {
-        defaults.map_or_else(|| self.program.into(), |defaults| self.folder.join(format!("defaults-{defaults}/codeq")))
+    fn place<'a>(&self, sdk: &'a Sdk, name: String, sources: &Path) -> Result<Place<'a>> {
+        let folder = self.folder.join(&name);
+        std::fs::create_dir_all(&folder)?;
+        for (document, file) in sdk.programs {
+            write_program(sdk, &sources.join(document), &folder.join(file))?;
+        }
+        Ok(Place { sdk, name, folder })
     }
 
     /// Runs steps with a server of their own, and returns the output of the last one.
     pub(super) fn run_steps(&self, place: &Place<'_>, steps: impl IntoIterator<Item = Step>) -> Result<String> {
-        let server =
-            programs::start(&self.program_with(place.defaults), &place.folder.join("data"), &["--raft=false"])?;
+        let server = programs::start(self.program, &place.folder.join("data"), &["--raft=false"])?;
         let mut last = String::new();
         for (name, script) in steps {
             let begun = Instant::now();
@@ -143,9 +135,10 @@ impl Site<'_> {
             .env("MEASURED", self.measured.to_string())
             .env("ONLY", self.only.iter().map(|name| format!("--only={name}")).collect::<Vec<_>>().join(" "))
             .env("CACHE", std::path::absolute(programs::target().join("sdks"))?)
-            .env("DEFAULTS", place.defaults.unwrap_or_default())
-            .env("CODEQ_PROGRAM", self.program_with(place.defaults))
-            .envs([("PRODUCER", place.sdk.producer), ("WORKER", place.sdk.worker), ("SUBJECT", place.subject)])
+            .env("KEPT", kept(place.sdk))
+            .envs([("VERSION", env!("CARGO_PKG_VERSION")), ("RELEASED_VERSION", RELEASE.version)])
+            .env("CODEQ_PROGRAM", self.program)
+            .envs([("PRODUCER", place.sdk.producer), ("WORKER", place.sdk.worker), ("SUBJECT", place.sdk.subject)])
             // Without bytecode, each start of a Python program compiles its libraries again.
             .env_remove("PYTHONDONTWRITEBYTECODE")
             .stdin(Stdio::null());
@@ -161,13 +154,18 @@ impl Site<'_> {
     }
 }
 
+/// Returns the folder that keeps the subject of the last release, beside the program of that release.
+pub(super) fn kept(sdk: &Sdk) -> PathBuf {
+    RELEASE.program().with_file_name("subjects").join(sdk.name)
+}
+
 /// Whether the environment has this variable with a value that is not empty.
 pub(super) fn is_set(variable: &str) -> bool {
     std::env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 
 /// Writes the first program of a document in the language of `sdk` to the file `path`.
-pub(super) fn write_program(sdk: &Sdk, document: &Path, path: &Path) -> Result<()> {
+fn write_program(sdk: &Sdk, document: &Path, path: &Path) -> Result<()> {
     let name = document.to_string_lossy();
     let blocks = blocks(&name)?;
     let printed: Vec<_> =

@@ -53,7 +53,6 @@ const TESTS_USE: &[(&str, &[&str])] = &[
     ("examples/hello-cluster", &["harness"]),
     ("examples/checksum_tree", &["testserver"]),
     ("examples/crawl", &["testserver"]),
-    ("compat/testserver", &["client", "cluster"]),
 ];
 
 /// The core runs without an async runtime and sockets: it must not depend on these packages, directly or indirectly.

@@ -299,14 +299,14 @@ mod tests {
     #[test]
     fn another_version_is_found() {
         let files = planted(&[
-            ("Cargo.toml", "[workspace.package]\nversion = \"0.3.0\""),
-            ("sdks/python/pyproject.toml", "[project]\nversion = \"0.2.0\""),
-            ("sdks/typescript/package.json", "{\"version\": \"0.3.0\"}"),
-            ("sdks/typescript/src/version.ts", "export const VERSION = \"0.2.0\";"),
+            ("Cargo.toml", "[workspace.package]\nversion = \"1.3.0\""),
+            ("sdks/python/pyproject.toml", "[project]\nversion = \"1.2.0\""),
+            ("sdks/typescript/package.json", "{\"version\": \"1.3.0\"}"),
+            ("sdks/typescript/src/version.ts", "export const VERSION = \"1.2.0\";"),
         ]);
         let expected = [
-            "sdks/python/pyproject.toml: does not name the version 0.3.0",
-            "sdks/typescript/src/version.ts: does not name the version 0.3.0",
+            "sdks/python/pyproject.toml: does not name the version 1.3.0",
+            "sdks/typescript/src/version.ts: does not name the version 1.3.0",
         ];
         check("one-version", &files, &expected);
     }

@@ -15,36 +15,23 @@ use crate::features::{Clients, expect};
 /// Uses a feature in the queue with the given name.
 type Feature = fn(&Clients, &str) -> Result<()>;
 
-/// The features of a release. Each set includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Features {
-    /// Tasks, and the requests of an operator.
-    Basic,
-    /// Task options, policies, schedules, webhooks, artifacts and batches.
-    TaskOptions,
-    /// Saved state, logs, error types, and delays above the maximum of the backoff.
-    LongTasks,
-    /// Reruns and skips, owners of schedules, spread queues, values, and backlogs on disk.
-    Reruns,
-}
-
-const FEATURES: [(&str, Features, Feature); 8] = [
-    ("annotations", Features::Basic, annotations),
-    ("operations", Features::Basic, operations),
-    ("options", Features::TaskOptions, options),
-    ("policies", Features::TaskOptions, policies),
-    ("schedules", Features::TaskOptions, schedules),
-    ("webhooks", Features::TaskOptions, webhooks),
-    ("artifacts", Features::TaskOptions, artifacts),
-    ("attempts", Features::LongTasks, attempts),
+const FEATURES: [(&str, Feature); 8] = [
+    ("annotations", annotations),
+    ("operations", operations),
+    ("options", options),
+    ("policies", policies),
+    ("schedules", schedules),
+    ("webhooks", webhooks),
+    ("artifacts", artifacts),
+    ("attempts", attempts),
 ];
 
-/// Uses each of the `features` once.
+/// Uses each feature once.
 ///
 /// # Errors
 /// Fails if a feature is refused or has no effect.
-pub(crate) fn check(features: Features, clients: &Clients) -> Result<()> {
-    FEATURES.iter().filter(|(_, since, _)| *since <= features).try_for_each(|(feature, _, check)| {
+pub(crate) fn check(clients: &Clients) -> Result<()> {
+    FEATURES.iter().try_for_each(|(feature, check)| {
         let queue = format!("{feature}-{}", clients.name);
         check(clients, &queue).with_context(|| format!("{feature} do not work (queue {queue})"))
     })
@@ -55,7 +42,7 @@ pub(crate) fn artifact() -> Value {
     json!({ "name": "page.txt", "contentBase64": "aGVsbG8=", "contentType": "text/plain" })
 }
 
-/// Labels, progress and artifacts. Version 0.1.0 accepts and ignores them.
+/// Labels, progress and artifacts.
 fn annotations(clients: &Clients, queue: &str) -> Result<()> {
     clients.producer.create(queue, json!({ "command": queue, "payload": 1, "labels": { "region": "eu" } }))?;
     let task = clients.worker.claim(queue)?;

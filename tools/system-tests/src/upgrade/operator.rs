@@ -9,8 +9,7 @@ use serde_json::json;
 
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::features::client::Retrying;
-use crate::features::tasks::Features;
-use crate::upgrade::releases::Release;
+use crate::upgrade::release::RELEASE;
 
 /// More shards than nodes, so that forwarding and leading happen on each node.
 const SHARDS: &str = "4";
@@ -18,10 +17,11 @@ const SHARDS: &str = "4";
 /// The exit status of a server that cannot read its data directory.
 const UNREADABLE_DATA: i32 = 8;
 
-/// Makes the nodes that start from now on send a snapshot to a member that was away for a moment.
-pub(super) fn shorten_log(cluster: &mut Cluster) {
-    cluster.option("--storage-trailing-log-bytes", "64KiB");
-}
+/// What a node logs if its digest differs from those of the others, and if it replaces its state for that reason.
+const DIFFERENCES: [&str; 3] = ["storage.damaged", "storage.rebuilt", "replicas-differ"];
+
+/// What a node logs if it cannot decode a message of a peer.
+const UNDECODED: [&str; 2] = ["invalid message", "invalid frame"];
 
 /// Which program a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,6 @@ pub(super) enum Version {
 
 /// The two programs of an upgrade.
 pub(super) struct Programs {
-    pub(super) release: Release,
     pub(super) old: PathBuf,
     pub(super) new: PathBuf,
 }
@@ -48,9 +47,9 @@ impl<'a> Operator<'a> {
     /// Founds a cluster of the old version.
     pub(super) fn found(programs: &'a Programs, mut cluster: Cluster) -> Result<Operator<'a>> {
         cluster.option("--shards", SHARDS);
-        if programs.release.features >= Features::TaskOptions {
-            cluster.option("--webhook-targets", "127.0.0.1/32");
-        }
+        cluster.option("--webhook-targets", "127.0.0.1/32");
+        // A member that was away for a moment needs a snapshot.
+        cluster.option("--storage-trailing-log-bytes", "64KiB");
         cluster.start_all()?;
         Ok(Operator { cluster, programs, versions: [Version::Old; NODES] })
     }
@@ -71,33 +70,11 @@ impl<'a> Operator<'a> {
         self.wait_for(place)
     }
 
-    /// Upgrades a node although the release is too old. Checks that both sides log the remedy, that the others keep
-    /// serving, and that the node is not ready.
-    pub(super) fn upgrade_refused(&mut self, place: usize) -> Result<()> {
-        let remedy = "upgrade all nodes to 0.4.0 first";
-        self.stop(place)?;
-        let before = (0..NODES).map(|node| self.cluster.logged(node, remedy)).collect::<Result<Vec<_>>>()?;
-        self.start(place, Version::New)?;
-        for (node, before) in before.iter().enumerate() {
-            wait_until("each node to log the refusal", || Ok(self.cluster.logged(node, remedy)? > *before))?;
-        }
-        let others = Retrying(Cluster::others(place).map(|other| self.cluster.addr(other)).to_vec());
-        others.post("/v1/codeq/tasks", &json!({ "command": "refused", "payload": 1 }))?;
-        let ready = eventually(PATIENCE, || self.cluster.get(place, "/readyz"))?;
-        ensure!(ready.status == 503, "the upgraded node has no leader, but /readyz returned {ready}");
-        Ok(())
-    }
-
-    /// The steps "Go back".
+    /// The steps "Go back". A release with an older data format must refuse the converted directory, and starts with
+    /// an empty one.
     pub(super) fn go_back(&mut self, place: usize) -> Result<()> {
         self.stop(place)?;
-        self.start_old_again(place)
-    }
-
-    /// A release with an older data format must refuse the converted directory, and starts with an empty one. Any other
-    /// release continues with the directory.
-    pub(super) fn start_old_again(&mut self, place: usize) -> Result<()> {
-        if self.versions[place] == Version::New && !self.programs.release.reads_new_data() {
+        if self.versions[place] == Version::New && !RELEASE.reads_new_data() {
             self.start(place, Version::Old)?;
             let (status, log) = self.cluster.wait_until_ended(place)?;
             ensure!(status == Some(UNREADABLE_DATA), "the old program ended with {status:?} on upgraded data:\n{log}");
@@ -172,14 +149,11 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Checks that all nodes have the same rows. They must run one version and have no load.
+    /// Checks that all nodes have the same rows, which include the digests. They must run one version and have no load.
     pub(super) fn check_replicas(&self) -> Result<()> {
         let dump = |place: usize| {
             let mut command = Command::new(self.cluster.program(place));
-            let dump = printed(command.args(["debug", "db", "dump", "--data-dir"]).arg(self.cluster.data(place)));
-            // A member counts the stored bytes of completed tasks only from its upgrade on.
-            let is_compared = |line: &&str| !line.starts_with("INSERT INTO usage_");
-            dump.map(|dump| dump.lines().filter(is_compared).map(replicated_part).collect::<Vec<_>>().join("\n"))
+            printed(command.args(["debug", "db", "dump", "--data-dir"]).arg(self.cluster.data(place)))
         };
         let positions = |dump: &str| -> Vec<String> {
             dump.lines().filter(|line| line.starts_with("-- applied index")).map(str::to_owned).collect()
@@ -200,15 +174,14 @@ impl<'a> Operator<'a> {
         println!("the replicas agree in {} rows", dumps[0].lines().filter(|line| line.starts_with("INSERT")).count());
         Ok(())
     }
-}
 
-/// Returns the part of a dump's line in which all replicas agree. A member records the last confirmed operation of a
-/// channel only from its upgrade on, so that column and the row's checksum can differ until the next confirmation.
-fn replicated_part(line: &str) -> String {
-    match line.split(',').collect::<Vec<_>>()[..] {
-        [key, _checksum, received, sent, _confirmed] if key.starts_with("INSERT INTO channels ") => {
-            format!("{key},{received},{sent}")
+    /// Checks that no node has ever differed from the others, has been rebuilt, or has failed to decode a message.
+    pub(super) fn check_logs(&self) -> Result<()> {
+        for (place, name) in NAMES.iter().enumerate() {
+            for text in DIFFERENCES.iter().chain(&UNDECODED) {
+                ensure!(self.cluster.logged(place, text)? == 0, "{name} has logged {text:?}");
+            }
         }
-        _ => line.to_owned(),
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! A nested batch with the requests of version 0.4, which begins in one state of an upgrade and ends in a later one.
+//! A nested batch that begins in one state of an upgrade and ends in a later one.
 
 use anyhow::{Context, Result, ensure};
 use harness::{PATIENCE, eventually};

@@ -12,9 +12,9 @@ use crate::workflows::plan::TIMER_SECONDS;
 /// The body of a success, or that of a refusal.
 pub(super) type Response = Result<Value, Value>;
 
-/// Whether a refusal is due to `maxPending` or a quota. Version 0.4 also has `batch_too_large` for the former.
+/// Whether a refusal is due to `maxPending` or a quota.
 pub(super) fn is_for_limit(refusal: &Value) -> bool {
-    refusal["status"] == 429 || refusal["code"] == "batch_too_large"
+    refusal["status"] == 429
 }
 
 /// All paths are below `/v1/codeq`.

@@ -24,8 +24,8 @@ pub(super) fn act(trial: &mut Trial) -> Result<()> {
         12 if features.cancellations => cancel_task(trial),
         13 if features.cancellations => cancel_batch(trial),
         14 if features.purges => purge(trial),
-        15..=17 if features.new_requests => rerun(trial),
-        18 | 19 if features.new_requests => skip(trial),
+        15..=17 if features.rare_requests => rerun(trial),
+        18 | 19 if features.rare_requests => skip(trial),
         20 => trial.end_timers(),
         21 => trial.pause(),
         _ => Ok(()),
@@ -39,7 +39,7 @@ pub(super) fn repair(trial: &mut Trial) -> Result<()> {
 }
 
 pub(super) fn find_waiting(trial: &mut Trial) -> Result<()> {
-    if !trial.plan.features.new_requests {
+    if !trial.plan.features.rare_requests {
         return Ok(());
     }
     let found = trial.api.list("/tasks", "&state=WAITING&order=created")?.len();
@@ -89,7 +89,7 @@ fn obstacles(trial: &Trial, task: &Task) -> Vec<&'static str> {
 
 /// Redrives the tasks of one queue in one state, or runs its delayed ones now.
 fn redrive_many(trial: &mut Trial) -> Result<()> {
-    let (path, states): (&str, &[&str]) = if trial.plan.features.new_requests {
+    let (path, states): (&str, &[&str]) = if trial.plan.features.rare_requests {
         ("/tasks/retry", &["DEAD", "FAILED", "CANCELLED", "DELAYED"])
     } else {
         ("/dlq/redrive", &["DEAD", "FAILED"])

@@ -78,7 +78,7 @@ impl Oracle<'_> {
                 None => evaluate(self.member(batch, last)?, &[total])?,
             };
             parts.push(outcome);
-            if self.plan.features.new_requests {
+            if self.plan.features.rare_requests {
                 total += outcome.value();
             }
         }

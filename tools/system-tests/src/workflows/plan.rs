@@ -28,8 +28,8 @@ const SINGLES: usize = 6;
 /// What a seed uses. Each seed has only some features, so that a frequent violation does not hide a rare one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Features {
-    /// Requests that version 0.4 does not have.
-    pub(super) new_requests: bool,
+    /// Reruns, skips, bulk retries, keys of children, and lists of waiting tasks and of the results of children.
+    pub(super) rare_requests: bool,
     pub(super) shards: usize,
     pub(super) max_pending: Option<usize>,
     /// The quota of live tasks in each shard.
@@ -51,11 +51,11 @@ pub(super) struct Features {
 
 impl Features {
     fn new(seed: u64, rng: &mut SplitMix) -> Features {
-        let new_requests = !seed.is_multiple_of(2);
-        let mut has = || rng.below(3) < if new_requests { 2 } else { 1 };
+        let rare_requests = !seed.is_multiple_of(2);
+        let mut has = || rng.below(3) < if rare_requests { 2 } else { 1 };
         let (limits_queues, limits_tenant) = (has(), has());
         Features {
-            new_requests,
+            rare_requests,
             shards: if seed % 4 < 2 { 1 } else { 3 },
             short_retention: has(),
             changing_children: has(),
@@ -67,7 +67,7 @@ impl Features {
             ordering: has(),
             unique_keys: has(),
             expiry: has(),
-            cursors: new_requests && seed % 8 < 4,
+            cursors: rare_requests && seed % 8 < 4,
             max_pending: (limits_queues && rng.one_in(2)).then(|| between(rng, 1, 3)),
             max_tasks: (limits_tenant && rng.one_in(2)).then(|| between(rng, 1, 4)),
         }
@@ -162,7 +162,7 @@ impl Plan {
                 }
             }
             if depth < DEPTH_MAX && self.steps.len() < STEPS_MAX && rng.one_in(2) {
-                let (is_batch, has_keys) = (rng.one_in(2), self.features.new_requests && rng.one_in(3));
+                let (is_batch, has_keys) = (rng.one_in(2), self.features.rare_requests && rng.one_in(3));
                 let group = if is_batch { self.add_batch(rng, depth + 1) } else { self.add_group(rng, depth + 1) };
                 self.steps[step].children = Some(Children { group, is_batch, has_keys });
             }

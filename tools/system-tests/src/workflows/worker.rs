@@ -129,7 +129,7 @@ fn complete(trial: &mut Trial, task: &Task) -> Result<()> {
 
 /// Adds up the results of a batch, and of its child batches that have succeeded.
 fn sum(trial: &mut Trial, batch: &str, include: &str, missing: &mut Vec<String>) -> Result<u64> {
-    let includes = trial.plan.features.new_requests;
+    let includes = trial.plan.features.rare_requests;
     let query = if includes { format!("&include={include}") } else { String::new() };
     let mut total = 0;
     for item in trial.api.list(&format!("/batches/{batch}/results"), &query)? {

@@ -1,4 +1,4 @@
-//! The released versions, and their programs.
+//! The last release, from which clusters upgrade node by node, and its program.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,30 +6,19 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use harness::{printed, root, target};
 
-use crate::features::tasks::Features;
-
 /// A released version.
 #[derive(Clone, Copy, Debug)]
 pub struct Release {
-    /// Such as `0.3.0`.
+    /// Such as `0.6.0`.
     pub version: &'static str,
     /// The short id of its commit.
     pub commit: &'static str,
     /// The format of its data directories and snapshots.
     format: u32,
-    pub(super) features: Features,
-    /// Whether its clusters upgrade to the program under test node by node.
-    pub(super) rolls: bool,
 }
 
-/// All releases, oldest first.
-pub const RELEASES: [Release; 5] = [
-    Release { version: "0.1.0", commit: "23faf58", format: 1, features: Features::Basic, rolls: false },
-    Release { version: "0.3.0", commit: "9a88e11", format: 2, features: Features::TaskOptions, rolls: true },
-    Release { version: "0.4.0", commit: "9188b32", format: 3, features: Features::LongTasks, rolls: true },
-    Release { version: "0.5.0", commit: "0bc8750", format: 4, features: Features::Reruns, rolls: true },
-    Release { version: "0.6.0", commit: "0ccf4c99", format: 5, features: Features::Reruns, rolls: true },
-];
+/// The last release.
+pub const RELEASE: Release = Release { version: "0.6.0", commit: "0ccf4c99", format: 5 };
 
 /// The data format that the program under test writes.
 const FORMAT: u32 = 5;
@@ -40,9 +29,9 @@ impl Release {
         self.format >= FORMAT
     }
 
-    /// Returns the path of the release's program in `folder`, by default in the build folder.
-    pub fn program(&self, folder: Option<&Path>) -> PathBuf {
-        folder.map_or_else(|| target().join("upgrade"), |folder| root().join(folder)).join(self.commit).join("codeq")
+    /// Returns the path of the release's program in the build folder.
+    pub fn program(&self) -> PathBuf {
+        target().join("upgrade").join(self.commit).join("codeq")
     }
 
     /// Writes the sources of the release into `folder`.

@@ -1,4 +1,4 @@
-//! The features of version 0.5. They wait while a member runs 0.4, and otherwise work on data of any earlier state.
+//! Reruns, skips, owners of schedules, spread queues and groups of errors, on the data of an earlier state.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -8,13 +8,12 @@ use anyhow::{Context, Result, ensure};
 use harness::{PATIENCE, eventually};
 use serde_json::{Value, json};
 
-use crate::cluster::ask_until_served;
 use crate::features::client::Retrying;
 use crate::features::expect;
 use crate::upgrade::workflow::batch_path;
 
 /// A failed batch, a delayed task, two dead letters that differ in a status code, and a queue to spread.
-pub(super) struct NewFeatures {
+pub(super) struct Repairs {
     servers: Vec<SocketAddr>,
     /// Keeps the names of queues and keys apart from those of other states.
     state: usize,
@@ -22,13 +21,11 @@ pub(super) struct NewFeatures {
     batch: String,
     /// The path of a batch whose child batches have ended.
     nested: String,
-    /// The fingerprint of the first group of dead letters. In version 0.4, that group has both.
-    fingerprint: String,
 }
 
-impl NewFeatures {
-    /// Creates the data with requests of version 0.4. Successive states use different servers first.
-    pub(super) fn prepare(servers: &[SocketAddr], state: usize) -> Result<NewFeatures> {
+impl Repairs {
+    /// Creates the data. Successive states use different servers first.
+    pub(super) fn prepare(servers: &[SocketAddr], state: usize) -> Result<Repairs> {
         let mut client = Retrying(servers.to_vec());
         client.0.rotate_left(state % servers.len());
         let batch = json!({ "tasks": [
@@ -47,13 +44,11 @@ impl NewFeatures {
         create_in_session(&client, state, 0..4)?;
         for status in [402, 503] {
             let task = json!({ "command": name(state, "groups"), "payload": 1, "maxAttempts": 2 });
-            client.create(&format!("new-{state}-groups-{status}"), task)?;
+            client.create(&format!("repair-{state}-groups-{status}"), task)?;
             client.exhaust(&name(state, "groups"), &format!("payment provider answered {status}"))?;
         }
-        let groups = client.get(&groups_path(state))?;
-        let fingerprint = groups["groups"][0]["fingerprint"].as_str().context("there is no group")?.to_owned();
         let nested = finish_child_batches(&client, state)?;
-        Ok(NewFeatures { servers: client.0, state, batch, nested, fingerprint })
+        Ok(Repairs { servers: client.0, state, batch, nested })
     }
 
     fn requests(&self) -> [(&'static str, String, Value); 6] {
@@ -66,46 +61,9 @@ impl NewFeatures {
             ("POST", format!("{}/skip", self.batch), json!({ "task": "dead" })),
             ("POST", "/v1/codeq/tasks/retry".to_owned(), delayed),
             ("PUT", format!("/v1/codeq/schedule-owners/shop-{state}"), json!({ "schedules": [schedule] })),
-            ("PATCH", format!("/v1/codeq/admin/topics/new-{state}-spread"), json!({ "spread": true })),
+            ("PATCH", format!("/v1/codeq/admin/topics/repair-{state}-spread"), json!({ "spread": true })),
             ("POST", "/v1/codeq/values/put".to_owned(), json!({ "key": name(state, "value"), "ttlSeconds": 60 })),
         ]
-    }
-
-    /// Checks that `upgraded` refuses each request without an effect, and that all nodes show the release's groups.
-    pub(super) fn check_mixed(&self, upgraded: SocketAddr) -> Result<()> {
-        let state = self.state;
-        for (method, path, body) in self.requests() {
-            // During an election, the refusal has another reason.
-            let refusal = eventually(PATIENCE, || {
-                let answer = harness::ask(upgraded, method, &path, None, &body.to_string())?;
-                ensure!(answer.status < 500 || answer.text().contains("runs version"), "{path} returned {answer}");
-                answer.json()
-            })?;
-            let is_clean = refusal["code"] == "upgrade_in_progress" && refusal["definite"] == true;
-            ensure!(is_clean, "a member is older, but {path} returned {refusal}");
-        }
-        let client = Retrying(vec![upgraded]);
-        let batch = client.get(&self.batch)?;
-        expect(&batch, "/state", &json!("FAILED"))?;
-        ensure!(client.try_claim(&name(state, "delayed"))?.is_null(), "the refused retry has started the delayed task");
-        let schedule = ask_until_served(upgraded, "GET", &schedule_path(state), &Value::Null)?;
-        ensure!(schedule.status == 404, "the refused list has created a schedule: {schedule}");
-        expect(&client.get(&groups_path(state))?, "/warnings/0/field", &json!("fingerprint"))?;
-        self.servers.iter().try_for_each(|server| {
-            let client = Retrying(vec![*server]);
-            let groups = client.get(&groups_path(state))?;
-            expect(&groups, "/groups/0/fingerprint", &json!(self.fingerprint))?;
-            expect(&groups, "/groups/0/count", &json!(2))?;
-            check_selects(&client, state, &self.fingerprint, 2)
-        })
-    }
-
-    /// Checks data of version 0.4 after the upgrade: its fingerprint must work beside the new ones.
-    pub(super) fn check_upgraded(&self) -> Result<()> {
-        self.check_effects()?;
-        self.servers
-            .iter()
-            .try_for_each(|server| check_selects(&Retrying(vec![*server]), self.state, &self.fingerprint, 2))
     }
 
     /// Checks that each request takes effect.
@@ -132,26 +90,23 @@ impl NewFeatures {
         expect(&client.get(&schedule_path(state))?, "/owner", &json!(format!("shop-{state}")))?;
         self.servers.iter().try_for_each(|server| {
             let client = Retrying(vec![*server]);
-            // A node learns of the last upgrade with the next report of that member.
-            eventually(PATIENCE, || {
-                let groups = client.get(&groups_path(state))?;
-                let second = groups["groups"][1]["fingerprint"].as_str();
-                check_selects(&client, state, second.with_context(|| format!("two errors are one group: {groups}"))?, 1)
-            })
+            let groups = client.get(&groups_path(state))?;
+            let second = groups["groups"][1]["fingerprint"].as_str();
+            check_selects(&client, state, second.with_context(|| format!("two errors are one group: {groups}"))?)
         })
     }
 }
 
 fn name(state: usize, purpose: &str) -> String {
-    format!("new-{state}-{purpose}")
+    format!("repair-{state}-{purpose}")
 }
 
 fn groups_path(state: usize) -> String {
-    format!("/v1/codeq/dlq/groups?command=new-{state}-groups&consistency=linearizable")
+    format!("/v1/codeq/dlq/groups?command=repair-{state}-groups&consistency=linearizable")
 }
 
 fn schedule_path(state: usize) -> String {
-    format!("/v1/codeq/schedules/new-{state}-owned/yearly")
+    format!("/v1/codeq/schedules/repair-{state}-owned/yearly")
 }
 
 /// Runs a batch with two child batches, of which only the first has a final task. Returns its path.
@@ -184,17 +139,18 @@ fn create_in_session(client: &Retrying, state: usize, runs: Range<u64>) -> Resul
     runs.map(create).collect()
 }
 
-/// Checks that repeats find the tasks from before the upgrade, and that workers get new ones from all shards.
+/// Checks that repeats find the tasks from before the queue was spread, and that workers get new ones from all shards.
 fn check_spread(client: &Retrying, state: usize) -> Result<()> {
     let (old, new) = (create_in_session(client, state, 0..4)?, create_in_session(client, state, 4..8)?);
     ensure!((old.len(), new.len()) == (1, 4), "the old tasks are in the shards {old:?}, and the new ones in {new:?}");
-    expect(&client.get(&format!("/v1/codeq/queues/new-{state}-spread"))?, "/ready", &json!(8))?;
+    expect(&client.get(&format!("/v1/codeq/queues/repair-{state}-spread"))?, "/ready", &json!(8))?;
     (0..8).try_for_each(|_| client.complete(&client.claim(&name(state, "spread"))?, &json!({})))
 }
 
-fn check_selects(client: &Retrying, state: usize, fingerprint: &str, count: usize) -> Result<()> {
-    let page = client
-        .get(&format!("/v1/codeq/dlq?command=new-{state}-groups&fingerprint={fingerprint}&consistency=linearizable"))?;
-    ensure!(page["tasks"].as_array().map(Vec::len) == Some(count), "expected {count} tasks of {fingerprint}: {page}");
+fn check_selects(client: &Retrying, state: usize, fingerprint: &str) -> Result<()> {
+    let page = client.get(&format!(
+        "/v1/codeq/dlq?command=repair-{state}-groups&fingerprint={fingerprint}&consistency=linearizable"
+    ))?;
+    ensure!(page["tasks"].as_array().map(Vec::len) == Some(1), "expected one task of {fingerprint}: {page}");
     Ok(())
 }
