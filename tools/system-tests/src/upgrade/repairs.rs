@@ -131,8 +131,9 @@ fn finish_child_batches(client: &Retrying, state: usize) -> Result<String> {
 /// Creates one task in each of these runs of a producer session. Returns the shards in their ids.
 fn create_in_session(client: &Retrying, state: usize, runs: Range<u64>) -> Result<BTreeSet<String>> {
     let create = |run| {
-        // The sequences exceed those of the load and of earlier states, which stay in the home of the queue.
-        let key = format!("codeq-session:{:032x}:{}:1", u128::MAX, 10_000 * (state as u64 + 1) + run * 128);
+        // The sequences exceed those of the load, the SDKs and earlier states, which stay in the home of the queue.
+        let count = 100_000 * (state as u64 + 1) + run * 128;
+        let key = format!("codeq-session:{:032x}:{}:1", u128::MAX, count << 32);
         let task = client.create(&key, json!({ "command": name(state, "spread"), "payload": 1 }))?;
         Ok(task["id"].as_str().and_then(|id| id.split('-').nth(2)).context("the task has no id")?.to_owned())
     };
