@@ -78,7 +78,7 @@ pub(super) const SDKS: &[Sdk] = &[
                 $tools/mypy",
             ),
             ("tests", "cd \"$SDK\"; \"$OLDPWD/venv/bin/pytest\""),
-            ("shop", "PYTHONPATH=$SDKS/conformance \"$XTASK\" postgres -- venv/bin/pytest \"$SDK/examples/shop\""),
+            ("shop", "PYTHONPATH=$SDKS/conformance \"$XTASK\" postgres -- venv/bin/pytest -n0 \"$SDK/examples/shop\""),
             (
                 "tools",
                 "PIP_CONSTRAINT= venv/bin/pip install --quiet --no-compile --no-deps --target oldest \

@@ -21,7 +21,7 @@ pub struct Release {
 pub const RELEASE: Release = Release { version: "0.6.0", commit: "0ccf4c99", format: 5 };
 
 /// The data format that the program under test writes.
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
 
 impl Release {
     /// Whether the release reads the data directories and snapshots of the program under test.
