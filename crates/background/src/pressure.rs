@@ -79,7 +79,9 @@ impl PressureWatch {
         for shard in shards.led().filter(|shard| self.usage[usize::from(shard.0)].wants_paging) {
             drop(shards.submit(shard, &operations::allow_paging()).await);
         }
-        for shard in shards.led().filter(|shard| !shards.has_adopted(*shard, Edition::NEWEST)) {
+        // A node without peers adopts in the first entry of its term, which it may not have applied yet.
+        let has_peers = shards.node().peer_addr().is_some();
+        for shard in shards.led().filter(|shard| has_peers && !shards.has_adopted(*shard, Edition::NEWEST)) {
             // This is refused until every member has reported this release.
             drop(shards.submit(shard, &operations::adopt()).await);
         }
