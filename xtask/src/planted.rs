@@ -32,11 +32,10 @@ pub(crate) struct PlantedArgs {
 pub(crate) const BUGS: &str = "tools/sim/bugs";
 
 /// The simulator's options for a patch, by its first words. The first match counts. Paging needs a saved backlog.
-const OPTIONS: [(&str, &str); 4] = [
+const OPTIONS: [(&str, &str); 3] = [
     ("With paging of keys", "upgrade_ms=1 paging=1 floods=1 producers=4 workers=2 checkpoint_ms=500 bad_rows=5000"),
     ("With paging", "upgrade_ms=1 paging=1 producers=4 workers=2 checkpoint_ms=500 bad_rows=5000"),
-    ("After the upgrade", "upgrade_ms=1 paging=0"),
-    ("", "upgrade_ms=0 paging=0"),
+    ("", "upgrade_ms=1 paging=0"),
 ];
 
 /// With these variables, cargo compiles little more than what a patch changes. By default, it would also optimise
