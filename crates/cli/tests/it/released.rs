@@ -31,6 +31,9 @@
 //! intervals with and without `countsFromStart`. `stopped` in `expected.json` has the tenant and the id of purges that
 //! were stopped, without a filter or with a null condition. The search of a bulk operation writes a checkpoint without
 //! syncing it. The archive has the last synced checkpoints, as after a power loss, so these operations are replayed.
+//!
+//! `testdata/format-6-first.tar.gz` is from commit f9afaec7, which has converted the data of `format-5.tar.gz`. Its
+//! log has the adoption of edition 7, and tasks and a batch after it. Its backup has that edition.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -59,7 +62,7 @@ pub(crate) const KEPT: [&str; 10] = [
 ];
 
 /// The archives, by the part of their name that follows `format-`.
-const FORMATS: [&str; 8] = ["1", "2", "3-first", "3", "4-first", "4", "5-first", "5"];
+const FORMATS: [&str; 9] = ["1", "2", "3-first", "3", "4-first", "4", "5-first", "5", "6-first"];
 
 const DONE: &str = r#"{"status":"COMPLETED","result":{}}"#;
 

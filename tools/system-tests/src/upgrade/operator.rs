@@ -11,6 +11,9 @@ use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::features::client::Retrying;
 use crate::upgrade::release::RELEASE;
 
+/// The edition of the program under test, which is the last column of the table `shard`.
+const EDITION: u32 = 7;
+
 /// More shards than nodes, so that forwarding and leading happen on each node.
 const SHARDS: &str = "4";
 
@@ -149,7 +152,8 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Checks that all nodes have the same rows, which include the digests. They must run one version and have no load.
+    /// Checks that all nodes have the same rows, which include the digests and the edition. They must run one
+    /// version and have no load.
     pub(super) fn check_replicas(&self) -> Result<()> {
         let dump = |place: usize| {
             let mut command = Command::new(self.cluster.program(place));
@@ -165,6 +169,10 @@ impl<'a> Operator<'a> {
             let first = positions(&dumps[0]);
             let are_level = !first.is_empty() && dumps.iter().all(|dump| positions(dump) == first);
             ensure!(are_level, "the checkpoints of the nodes are at different entries");
+            let shards = dumps[0].lines().filter(|line| line.starts_with("INSERT INTO shard "));
+            let adopted = shards.filter(|row| row.ends_with(&format!(",{EDITION});"))).count();
+            let is_upgraded = self.versions[0] == Version::New;
+            ensure!(!is_upgraded || adopted == first.len(), "only {adopted} shards have adopted edition {EDITION}");
             Ok(dumps)
         })?;
         for (name, dump) in NAMES.iter().zip(&dumps) {
