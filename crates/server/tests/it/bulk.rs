@@ -399,7 +399,8 @@ async fn a_queue_shows_who_works_and_waits() {
     assert_eq!((&shown["consumers"], &shown["waiters"], &shown["nextDueAt"]), (&json!(0), &json!(0), &json!(null)));
     client.create(json!({"command": "mail", "payload": 1})).await;
     claim(&client, "mail").await.expect("it is ready");
-    client.create(json!({"command": "mail", "payload": 1, "runAt": "2030-01-02T03:04:05Z"})).await;
+    let run_at = format!("{}-01-02T03:04:05.000Z", crate::client::future_year());
+    client.create(json!({"command": "mail", "payload": 1, "runAt": run_at})).await;
     let wish = |commands: Value| json!({"commands": commands, "waitSeconds": 30});
     let waiting = [wish(json!(["mail", "print"])), wish(json!([])), wish(json!(["print"]))];
     let waiting = waiting.map(|wish| {
@@ -408,7 +409,7 @@ async fn a_queue_shows_who_works_and_waits() {
     });
     let shown = until("two claims wait", queue, |shown| shown["waiters"] == 2).await;
     assert_eq!((&shown["consumers"], &shown["inProgress"]), (&json!(1), &json!(1)));
-    assert_eq!(text(&shown, "nextDueAt"), "2030-01-02T03:04:05.000Z");
+    assert_eq!(text(&shown, "nextDueAt"), run_at);
     for _ in 0..3 {
         client.create(json!({"command": "print", "payload": 1})).await;
     }

@@ -379,6 +379,11 @@ pub(crate) fn time(object: &Value, name: &str) -> u64 {
     ms
 }
 
+/// A year that has not begun, for dates that must be in the future and within `queue.maxDelay`.
+pub(crate) fn future_year() -> u64 {
+    1972 + now() / (365 * 86_400_000)
+}
+
 /// The current time in milliseconds since the Unix epoch.
 pub(crate) fn now() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::SystemTime::UNIX_EPOCH);

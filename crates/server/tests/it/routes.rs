@@ -83,8 +83,9 @@ async fn a_task_is_created_for_later() {
     );
     assert_eq!(time(&delayed, "runAt") - time(&delayed, "createdAt"), 1_500);
 
-    let at = json!({"command": "mail", "payload": 1, "runAt": "2031-05-06T09:08:09.1+02:00", "delaySeconds": 3});
-    assert_eq!(text(&create(at).await, "runAt"), "2031-05-06T07:08:09.100Z", "the time wins over the delay");
+    let day = format!("{}-05-06", crate::client::future_year());
+    let at = json!({"command": "mail", "payload": 1, "runAt": format!("{day}T09:08:09.1+02:00"), "delaySeconds": 3});
+    assert_eq!(text(&create(at).await, "runAt"), format!("{day}T07:08:09.100Z"), "the time wins over the delay");
     for past in ["1999-12-31T23:59:59Z", "1960-01-01T00:00:00Z", ""] {
         let task = create(json!({"command": "mail", "payload": 1, "runAt": past})).await;
         assert_eq!((text(&task, "state"), task.get("runAt")), ("READY", None), "{past:?}");
