@@ -855,7 +855,7 @@ export interface components {
       batch?: boolean | null;
       /** @description Name of the queue. */
       command: string;
-      /** @description `false` lets the interval count from the Unix epoch despite `startAt`. */
+      /** @description An interval always counts from `startAt`, so `false` is refused. */
       countsFromStart?: boolean | null;
       /** @description Cron expression. */
       cron?: string | null;
@@ -1720,7 +1720,7 @@ export interface components {
     NewSchedule: {
       /** @description Whether each run starts a batch, to which its task can add. `overlap` then covers the whole batch. */
       batch?: boolean | null;
-      /** @description `false` lets the interval count from the Unix epoch despite `startAt`. */
+      /** @description An interval always counts from `startAt`, so `false` is refused. */
       countsFromStart?: boolean | null;
       /** @description Cron expression. */
       cron?: string | null;
