@@ -30,8 +30,16 @@ const FIXED: [&str; 3] = ["default", "status", "type"];
 /// The columns with lists, which can grow.
 const LISTS: [&str; 2] = ["labels", "flag, environment variable, other names"];
 
-/// The facts of the release that gave a wrong result.
-const CORRECTED: &[&str] = &[];
+/// The facts of the release that have changed on purpose. The changelog has the step for each.
+const CORRECTED: &[&str] = &[
+    "`limits.batchClaim` has the default `10`",
+    "codeq schedule edit has --counts-from-start",
+    "codeq schedule edit has --counts-from-start with Values: false",
+    "codeq schedule edit has --counts-from-start with Values: true",
+    "codeq schedule set has --counts-from-start",
+    "codeq schedule set has --counts-from-start with Values: false",
+    "codeq schedule set has --counts-from-start with Values: true",
+];
 
 /// Where our promise differs from the defaults of oasdiff. Clients must accept new values, such as new error codes.
 const LEVELS: &str = "response-optional-property-removed err

@@ -597,7 +597,7 @@ pub static SECTIONS: &[Section] = sections! {
             "Maximum number of entries in the history of a task. Entries in the middle are dropped first. 0 disables \
              the history";
         Node "defaults": Choice(&DEFAULTS), Is("auto"),
-            "Obsolete: requests have the same defaults on every server. A value that asks for others prevents the start";
+            "Obsolete: requests have the same defaults on every server. Asking for others prevents the start";
         Node "queue.maxDelay": Duration(HOUR, 36_500 * DAY), Is("3650d"), "Maximum delay of a task";
         Cluster "queue.retention.completed": Duration(MINUTE, 3650 * DAY), Is("1d"),
             "Time for which completed tasks are kept";
