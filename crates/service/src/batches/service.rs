@@ -1,5 +1,6 @@
 //! Creates, extends and cancels batches.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::ApiResult;
@@ -7,6 +8,7 @@ use api::v1::resources::Batch;
 use api::v1::{AddTasksBody, BatchBody, OnRedrive, WhenFull};
 use base::{Position, ShardId};
 use config::settings::Settings;
+use futures_util::future::join_all;
 use queue::batches::{AddTasks, BatchId, batch_id, batch_text, home_of, new_id};
 use queue::idempotency;
 use queue::op::ReadyAt;
@@ -131,11 +133,9 @@ impl Batches {
         {
             return Err(refusal);
         }
-        for part in parts {
-            if !part.task.webhook.is_empty() {
-                self.creator.webhooks().prepare(part.shard).await;
-            }
-        }
+        let with_webhooks: BTreeSet<ShardId> =
+            parts.iter().filter(|part| !part.task.webhook.is_empty()).map(|part| part.shard).collect();
+        join_all(with_webhooks.into_iter().map(|shard| self.creator.webhooks().prepare(shard))).await;
         change.add(AddTasks { tenant, ..request }).await
     }
 
