@@ -20,12 +20,31 @@ pub(super) const CORE: Paths = &[
 /// The whole program, with the command line and the Rust SDK.
 pub(super) const SERVER: Paths = &["Cargo.lock", "rust-toolchain.toml", "crates/*/src/*"];
 
-pub(super) const CLUSTER_TESTS: Paths = &["tools/harness/src", "tools/system-tests"];
+/// What keeps a server alive when it is full, sick or old: its admission, its duties, and its start and stop.
+pub(super) const UPKEEP: Paths =
+    &["crates/background/src", "crates/server/src", "crates/service/src/admission", "crates/system/src"];
+
+pub(super) const CLUSTER_TESTS: Paths = &[
+    "tools/harness/src",
+    "tools/system-tests",
+    "xtask/src/age.rs",
+    "xtask/src/backlog.rs",
+    "xtask/src/faults.rs",
+    "xtask/src/full.rs",
+    "xtask/src/nextest.rs",
+];
 
 pub(super) const SIMULATOR: Paths = &["tools/history/src", "tools/sim", "xtask/src/sim.rs"];
 
-pub(super) const RELAY: Paths =
-    &["Cargo.lock", "crates/relay", "tools/system-tests/src/postgres.rs", "tools/system-tests/src/relay"];
+pub(super) const RELAY: Paths = &[
+    "Cargo.lock",
+    "crates/client/src",
+    "crates/relay",
+    "xtask/src/postgres.rs",
+    "xtask/src/relay.rs",
+    "tools/system-tests/src/postgres.rs",
+    "tools/system-tests/src/relay",
+];
 
 /// The choice of the last release, and the checks with it.
 pub(super) const RELEASED: Paths =
@@ -36,8 +55,10 @@ pub(super) const SDKS: Paths = &["sdks"];
 /// What the suites of all SDKs depend on. Each compares its types with those of the API.
 pub(super) const SUITES: Paths = &["crates/api/src", "xtask/src/sdks"];
 
-/// Each suite also lints the other programs in its language.
+/// Each suite also lints the other programs in its language. Celery's tests reach rules that no scenario does.
 pub(super) const PYTHON_SUITE: Paths = &[
+    "crates/queue/src",
+    "crates/service/src",
     "sdks/python",
     "sdks/conformance",
     ".python-version",

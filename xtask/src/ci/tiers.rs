@@ -5,7 +5,7 @@
 
 use crate::ci::inputs::{
     CLUSTER_TESTS, CORE, GO_SUITE, JAVA_SUITE, PYTHON_SUITE, Paths, RELAY, RELEASED, SDKS, SERVER, SIMULATOR, SUITES,
-    TYPESCRIPT_SUITE,
+    TYPESCRIPT_SUITE, UPKEEP,
 };
 
 /// The README's command.
@@ -93,12 +93,12 @@ pub(super) const CI: &[Stage] = &[
         SCENARIOS,
         &[suite("cargo xtask sdks python --part suite", &[SUITES, PYTHON_SUITE])],
         OTHER_SUITES,
-        SIMULATIONS,
+        COMPUTATIONS,
     ]),
 ];
 
 const fn of_core(job: &'static str, command: &'static str) -> Step {
-    step(job, command).after_changes_of(&[CORE, CLUSTER_TESTS])
+    step(job, command).after_changes_of(&[CORE, UPKEEP, CLUSTER_TESTS])
 }
 
 const fn simulation(command: &'static str) -> Step {
@@ -161,10 +161,11 @@ const OTHER_SUITES: &[Step] = &[
     suite("cargo xtask sdks go --part suite", &[SUITES, GO_SUITE]),
 ];
 
-const SIMULATIONS: &[Step] = &[
+const COMPUTATIONS: &[Step] = &[
     simulation("CODEQ_SCENARIOS=.txt nice -n 19 cargo test --profile checked -p sim --test scenarios"),
     simulation("nice -n 19 cargo xtask determinism"),
     simulation("nice -n 19 cargo xtask sim --seed 1000 --seeds 40 --go-on"),
+    step("cross", "nice -n 19 cargo xtask cross --quick").after_changes_of(&[&["crates/system"]]),
 ];
 
 /// Before a release, after `ci`. `$CODEQ` is the file that the packages contain.
