@@ -83,7 +83,13 @@ impl PressureWatch {
         let has_peers = shards.node().peer_addr().is_some();
         for shard in shards.led().filter(|shard| has_peers && !shards.has_adopted(*shard, Edition::NEWEST)) {
             // This is refused until every member has reported this release.
-            drop(shards.submit(shard, &operations::adopt()).await);
+            if shards.submit(shard, &operations::adopt()).await.is_ok() {
+                tracing::info!(
+                    event = "queue.edition.adopted",
+                    shard = shard.0,
+                    "every member runs this release, so the shard follows its rules and refuses older members"
+                );
+            }
         }
         let is_coarse = self.usage.iter().any(|usage| usage.slices >= FINE_SLICES_MAX);
         if is_coarse && !std::mem::replace(&mut self.has_warned_of_slices, true) {
