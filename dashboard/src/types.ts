@@ -3553,7 +3553,7 @@ export interface components {
       nextCursor?: string;
       /** @description Whether the page is short because the search ran out of time. */
       partial?: boolean;
-      /** @description The number of tasks that the search has examined for this page. Older servers omit it. */
+      /** @description The number of tasks that the search has examined for this page. */
       scanned?: number;
       /** @description The tasks. */
       tasks: components["schemas"]["Task"][];

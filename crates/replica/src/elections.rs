@@ -10,7 +10,7 @@
 //!
 //! Ids take 8 bytes. Names have a length prefix. All other numbers are varints. An unknown duration is 0; any other one
 //! is stored plus one. The leader writes the record after the first entry of its term, and again with all durations
-//! once it accepts writes. An early election has 0 attempts, because earlier releases refuse a further cause.
+//! once it accepts writes. The record of an early election has 0 attempts instead of a cause of its own.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

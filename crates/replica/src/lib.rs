@@ -15,10 +15,10 @@
 //! with ill members, and [`admission`] admits members. [`whereabouts`] chooses the address of a member. [`recall`]
 //! handles a node that another cluster lists as its member. [`transfer`] sends and receives snapshots in pieces, and
 //! `replies` encodes replies for other nodes. `restores` replaces all data with a backup. `replay` applies entries
-//! without a group. `paging` holds entries
-//! and queries back until a `fetch` has read their rows from the checkpoint. A `step` lets another thread work for a
-//! shard, and `threads` divides the checkpoints among threads. `outages` explains steps of the clock, [`digests`]
-//! compares the states of the members, and `pacing` slows writes for a new one.
+//! without a group. `paging` holds entries and queries back until a `fetch` has read their rows from the checkpoint.
+//! A `step` lets another thread work for a shard, and `threads` divides the checkpoints among threads. `outages`
+//! explains steps of the clock, [`digests`] compares the states of the members, and `pacing` slows writes for a new
+//! one.
 
 pub mod admission;
 mod batch;

@@ -109,7 +109,7 @@ impl<R> Reads<R> {
     }
 
     /// Returns a new context for the unconfirmed rounds, if the request should be repeated. No context is used twice,
-    /// because a leader of an earlier release would count old responses for it. `applied_term` is the term of the last
+    /// so that no leader can count old responses for it. `applied_term` is the term of the last
     /// applied entry: a new leader answers from its first entry on, and its predecessor no more.
     pub(crate) fn repeat_round(&mut self, now: Mono, applied_term: Term) -> Option<Vec<u8>> {
         let has_new_leader = std::mem::replace(&mut self.term, applied_term) != applied_term;

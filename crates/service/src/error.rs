@@ -202,8 +202,7 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         )
         .field("idempotencyKey"),
         Rejection::TooManySessions => {
-            let detail = "the tenant has as many producer sessions as a shard stores; reuse clients, or \
-                          upgrade all members to 0.5, which forgets idle sessions";
+            let detail = "the tenant has as many producer sessions as a shard stores; reuse clients, and retry";
             Problem::new(Code::NoSpace, detail).retry_after(60_000)
         }
         Rejection::WrongShard => {

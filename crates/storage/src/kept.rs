@@ -1,7 +1,7 @@
 //! The files of scheduled backups in a directory, which several clusters may share.
 //!
-//! A file is named `codeq-backup-<time>-<cluster>.tar`, with the time in milliseconds since the Unix epoch. Releases
-//! before 0.4 omit the cluster, and ignore names that have one.
+//! A file is named `codeq-backup-<time>-<cluster>.tar`, with the time in milliseconds since the Unix epoch. Files
+//! from before 0.4 lack the cluster.
 
 use std::io;
 use std::path::{Path, PathBuf};

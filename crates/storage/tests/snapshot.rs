@@ -298,9 +298,9 @@ fn a_snapshot_of_another_build_or_kind_is_refused_by_name() {
         std::fs::read(from.file()).expect("it can be read")
     };
     for (sql, refused) in [
-        ("UPDATE format SET value = 6", "use a newer program"),
+        ("UPDATE format SET value = 7", "use a newer program"),
         ("DROP TABLE format", "the file is a database of another program"),
-        // Senders of earlier releases do not verify their rows.
+        // The receiver does not rely on the checks of the sender.
         ("UPDATE things SET size = 11 WHERE key = 1", "row 1 of table things has a wrong checksum"),
     ] {
         let bytes = changed_by(sql);

@@ -58,8 +58,8 @@ impl<S: StateMachine> State<S> {
         self.peers.links.all().into_iter().filter_map(moved).collect()
     }
 
-    /// Updates the members' versions after a change of the members, their connections or their reports. A member that
-    /// is down and was never heard of does not count.
+    /// Updates the members' versions after a change of the members or their reports. Every member counts, also one that
+    /// is down: it can return with an older program.
     pub(crate) fn update_versions(&self) {
         let members = self.membership.members();
         // A node that was just admitted does not know the members yet.

@@ -168,7 +168,7 @@ pub enum BatchOp<'a> {
     },
     /// Tells a batch about a change of one of its tasks.
     Report(Report),
-    /// Replaces the rules of version 0.3 by those of 0.4, for good. Proposed when no member has that version.
+    /// Replaces the rules of version 0.3 by those of 0.4, for good. Only old logs have it.
     Adopt,
     /// Returns a dormant batch to memory.
     Wake {

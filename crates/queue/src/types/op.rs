@@ -88,8 +88,7 @@ pub enum Op<'a> {
     },
     /// Returns a dead, failed or cancelled task to its queue, under the rules for new tasks.
     Readmit(Redrive<'a>),
-    /// A forced redrive. It ignores unique keys, the size of the payload and the order
-    /// of tasks.
+    /// A forced redrive. It ignores unique keys, the size of the payload and the order of tasks.
     Redrive(Redrive<'a>),
     /// Changes a delayed or ready task.
     Edit(Edit<'a>),

@@ -212,7 +212,7 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// The only period that version 0.3 knows.
+    /// The default period.
     pub const MINUTE: Millis = Millis(60_000);
 
     /// Returns a rate whose period is a minute.

@@ -173,7 +173,7 @@ fn a_crash_leaves_the_earlier_or_the_later_version() {
         let format: i64 = found.query_row(format, [], |row| row.get(0)).expect("it runs");
         let columns = "SELECT count(*) FROM pragma_table_info('things') WHERE name = 'weight'";
         let columns: i64 = found.query_row(columns, [], |row| row.get(0)).expect("it runs");
-        assert_eq!(format, if columns == 0 { 1 } else { 5 });
+        assert_eq!(format, if columns == 0 { 1 } else { 6 });
         seen[columns as usize] += 1;
         drop(found);
         let mut after = SqliteCheckpoint::open(&copy.file(), GROWN).expect("the checkpoint opens");

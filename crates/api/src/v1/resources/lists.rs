@@ -18,7 +18,7 @@ pub struct TaskPage<'a> {
     /// Whether the page is short because the search ran out of time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
-    /// The number of tasks that the search has examined for this page. Older servers omit it.
+    /// The number of tasks that the search has examined for this page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scanned: Option<u64>,
 }

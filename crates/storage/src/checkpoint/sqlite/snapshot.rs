@@ -117,7 +117,7 @@ impl Target for Arriving {
         file.sync_all().map_err(|cause| StorageError::failed("sync", &name, cause))?;
         drop(file);
         let staged = read_staged(path, schema)?;
-        // Senders of earlier releases do not verify their snapshots.
+        // A backup of an old release has rows that no sender has verified.
         verify_file(Path::new(&name))?;
         Ok(staged)
     }

@@ -1,7 +1,7 @@
 //! The rules of versions 0.3 and 0.4. Old logs depend on them, so do not change them.
 //!
-//! Every log begins with these rules. They end with [`BatchOp::Adopt`] and then [`BatchOp::AdoptReruns`], which a
-//! leader's first entry contains.
+//! Every log begins with these rules. [`BatchOp::Adopt`] ends those of 0.3. [`BatchOp::AdoptReruns`] ends both, and a
+//! leader's first entry contains it.
 //!
 //! | | 0.3 | 0.4 |
 //! |---|---|---|
