@@ -216,7 +216,7 @@ codes! {
     QuorumGuard "quorum_guard" 409 "quorum at risk";
     /// The member is not a voter and cannot lead.
     NotVoter "not_voter" 409 "not a voter";
-    /// The cluster already has a voter with this name.
+    /// The cluster already has a voter with this name, or several members have the name in a removal.
     NameInUse "name_in_use" 409 "name already in use";
     /// The leadership transfer failed. The previous leader still leads the group.
     TransferFailed "transfer_failed" 409 "leadership transfer failed";

@@ -296,6 +296,8 @@ pub enum Refused {
     Busy,
     /// The cluster has no member with this name or id.
     UnknownMember(String),
+    /// Several members have the name, so a removal needs an id. The text describes them.
+    AmbiguousName(String),
     /// The group does not exist.
     UnknownGroup(u16),
     /// The member is not a voter and cannot become leader.
@@ -328,6 +330,9 @@ impl std::fmt::Display for Refused {
             Refused::NoLeader => f.write_str("no leader available; try again"),
             Refused::Busy => f.write_str("too many administrative actions in progress; try again"),
             Refused::UnknownMember(text) => write!(f, "the cluster has no member {text}"),
+            Refused::AmbiguousName(members) => {
+                write!(f, "several members have this name; remove one by its id: {members}")
+            }
             Refused::UnknownGroup(group) => write!(f, "there is no shard {group}"),
             Refused::NotVoter(name) => write!(f, "{name} is not a voter and cannot become leader"),
             Refused::Guard(numbers) => write!(f, "refused: {numbers}"),
@@ -386,6 +391,7 @@ pub(crate) fn encode_outcome(outcome: &Result<Done, Refused>) -> Vec<u8> {
         Err(Refused::Unknown) => text(10, ""),
         Err(Refused::NotAllowed(why)) => text(11, why),
         Err(Refused::VotesAlready(name)) => text(14, name),
+        Err(Refused::AmbiguousName(members)) => text(15, members),
         Err(Refused::UnknownToken(id)) => {
             text(12, "");
             bytes.put_u64(*id);
@@ -433,6 +439,7 @@ pub(crate) fn decode_outcome(bytes: &[u8]) -> Result<Result<Done, Refused>, Malf
         12 => Refused::UnknownToken(reader.u64()?),
         13 => Refused::TooManyTokens(reader.narrow()?),
         14 => Refused::VotesAlready(text),
+        15 => Refused::AmbiguousName(text),
         _ => return Err(Malformed),
     };
     reader.finish()?;
@@ -473,6 +480,7 @@ mod tests {
             Err(Refused::NoLeader),
             Err(Refused::Busy),
             Err(Refused::UnknownMember("a".into())),
+            Err(Refused::AmbiguousName("a".into())),
             Err(Refused::UnknownGroup(7)),
             Err(Refused::NotVoter("a".into())),
             Err(Refused::Guard(Numbers { group: 1, voters: 2, alive: 3, needed: 4 })),

@@ -52,6 +52,16 @@ pub(crate) fn find(members: &Members, text: &str) -> Option<Member> {
     found.first().map(|member| (*member).clone())
 }
 
+/// Refuses a name that several members have. Either the voter or its successor can be the one that has failed.
+fn check_unique(members: &Members, name: &str) -> Result<(), Refused> {
+    let describe = |member: &Member| {
+        let role = if members.configuration.voters.contains(&member.id) { "voter" } else { "learner" };
+        format!("{} ({role})", Incarnation(member.id))
+    };
+    let named: Vec<String> = members.iter().filter(|member| member.name == name).map(describe).collect();
+    if named.len() > 1 { Err(Refused::AmbiguousName(named.join(", "))) } else { Ok(()) }
+}
+
 /// Performs an action if this node leads its group.
 pub(crate) async fn perform<S: StateMachine>(
     state: &Arc<State<S>>,
@@ -105,6 +115,7 @@ pub(crate) async fn perform<S: StateMachine>(
 
 async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool) -> Result<Done, Refused> {
     let members = state.membership.members();
+    check_unique(&members, text)?;
     let Some(member) = find(&members, text) else {
         let removed = u64::from_str_radix(text, 16).is_ok_and(|id| members.was_removed(id));
         let already = || done(state, RECORDS, format!("{text} is no longer a member"));
@@ -491,7 +502,7 @@ pub(crate) async fn propose_restore<S: StateMachine>(state: &State<S>, step: Res
 mod tests {
     use super::*;
 
-    /// Goal: while a new data directory catches up, the name refers to the voter.
+    /// Goal: while a new data directory catches up, the name refers to the voter, but is not enough to remove it.
     #[test]
     fn a_name_refers_to_the_voter_first() {
         let named = |id: u64, name: &str| Member { id, name: name.into(), ..Member::default() };
@@ -500,5 +511,10 @@ mod tests {
         assert_eq!(find(&members, "b").map(|member| member.id), Some(3));
         assert_eq!(find(&members, "0000000000000002").map(|member| member.id), Some(2));
         assert_eq!(find(&members, "c"), None);
+        let both = Refused::AmbiguousName("0000000000000002 (learner), 0000000000000003 (voter)".into());
+        assert_eq!(
+            ["a", "0000000000000002", "b"].map(|text| check_unique(&members, text)),
+            [Ok(()), Ok(()), Err(both)]
+        );
     }
 }

@@ -99,7 +99,7 @@ pub(super) fn problem(refused: &Refused) -> Box<Problem> {
         Refused::Guard(_) => Code::QuorumGuard,
         Refused::TransferFailed(_) => Code::TransferFailed,
         Refused::NotAdmitted(_) => Code::NotJoined,
-        Refused::VotesAlready(_) => Code::NameInUse,
+        Refused::VotesAlready(_) | Refused::AmbiguousName(_) => Code::NameInUse,
         Refused::UnknownToken(_) => Code::UnknownToken,
         Refused::TooManyTokens(_) => Code::TooManyTokens,
         Refused::NotAllowed(_) => Code::OperatorRequired,
