@@ -184,6 +184,15 @@ fn changes_that_need_a_restart_are_named() {
     assert_eq!(changed.needing_restart(&values(&[])), ["backup.keep"]);
 }
 
+/// Goal: the only effect of `defaults` is to refuse a configuration that relies on other defaults.
+#[test]
+fn other_defaults_prevent_the_start() {
+    let flags = |value: &str| vec![("defaults".to_owned(), value.to_owned())];
+    assert_eq!(["auto", "0.5"].map(|value| with(&flags(value))), [with(&[]), with(&[])]);
+    let refused = Inputs { flags: flags("0.4"), ..Inputs::default() }.read().problems().0;
+    assert!(refused.concat().contains("these defaults no longer exist"), "{refused:?}");
+}
+
 /// The effective settings with only these flags. `None`: they are refused.
 fn with(flags: &[(String, String)]) -> Option<String> {
     let inputs = Inputs { flags: flags.to_vec(), ..Inputs::default() };
@@ -339,6 +348,8 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
             (Kind::Int(min, _), _) => (min.to_string(), Vec::new()),
             (Kind::Duration(min, _), _) => (format!("{}ms", min + 1), Vec::new()),
             (Kind::Size(min, _), _) => ((min + 1).to_string(), Vec::new()),
+            // Its choices have one meaning.
+            _ if setting.name == "defaults" => ("0.5".into(), Vec::new()),
             (Kind::Choice(words), Default::Is(default)) => {
                 let other = words.known.iter().find(|(_, meaning)| *meaning != default).expect("there is a choice");
                 (other.0.into(), Vec::new())
@@ -389,7 +400,7 @@ fn every_setting_reaches_the_server() {
     std::fs::write(file.with_extension("pem"), pem.expect("certificates can be issued")).expect("it can be written");
     std::fs::write(file.with_file_name("headers"), "x-key=1").expect("it can be written");
     let file = file.display().to_string();
-    for setting in settings().filter(|setting| setting.name != "config") {
+    for setting in settings().filter(|setting| !["config", "defaults"].contains(&setting.name)) {
         let (value, others) = another(setting, &file);
         let others: Vec<(String, String)> = others.into_iter().map(|(flag, value)| (flag.to_owned(), value)).collect();
         // Some settings are refused without their other half, such as a provider without its configuration.
