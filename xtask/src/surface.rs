@@ -41,6 +41,10 @@ const CORRECTED: &[&str] = &[
     "codeq schedule set has --counts-from-start with Values: true",
 ];
 
+/// The same for the OpenAPI document: a route and the words of oasdiff on each line.
+const CORRECTED_ROUTES: &str = "POST /v1/codeq/tasks/claim/batch deleted the `header` request parameter `prefer`
+";
+
 /// Where our promise differs from the defaults of oasdiff. Clients must accept new values, such as new error codes.
 const LEVELS: &str = "response-optional-property-removed err
 request-property-default-value-changed err
@@ -83,7 +87,9 @@ fn has_compatible_routes(program: &Program) -> Result<bool> {
     }
     std::fs::write(folder.within("levels"), LEVELS)?;
     let arguments = ["breaking", "released.json", "current.json", "--fail-on", "WARN", "--severity-levels", "levels"];
-    Ok(Command::new(OASDIFF.path()?).args(arguments).current_dir(&folder.0).status()?.success())
+    std::fs::write(folder.within("corrected"), CORRECTED_ROUTES)?;
+    let corrected = ["--warn-ignore", "corrected", "--err-ignore", "corrected"];
+    Ok(Command::new(OASDIFF.path()?).args(arguments).args(corrected).current_dir(&folder.0).status()?.success())
 }
 
 /// The name in each row of the tables, with its cells in the columns [`FIXED`] and [`LISTS`].
