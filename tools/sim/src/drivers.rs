@@ -29,7 +29,12 @@ pub(crate) struct Duty {
 
 pub(crate) const DUTIES: &[Duty] = &[
     Duty { is_enabled: |options| options.operators > 0, interval: 400_000, perform: World::run_bulk },
-    Duty { is_enabled: |options| options.webhooks > 0, interval: 400_000, perform: World::run_callbacks },
+    // Operators add webhooks by edits.
+    Duty {
+        is_enabled: |options| options.webhooks + options.operators > 0,
+        interval: 400_000,
+        perform: World::run_callbacks,
+    },
     Duty { is_enabled: |options| options.schedules > 0, interval: 300_000, perform: World::run_schedules },
     Duty { is_enabled: |options| options.batches > 0, interval: 100_000, perform: World::run_batches },
     Duty { is_enabled: |options| options.pressure > 0, interval: 300_000, perform: World::run_pressure },
