@@ -62,7 +62,8 @@ pub(super) const RUST: Released = Released {
     // The dependency on the program selects the features.
     examples: with_member!(
         "released_manual",
-        r#"printf '%s\n' {codeq,codeq-client,codeq-testserver}.workspace=true 'anyhow="1"' >> $member/Cargo.toml
+        r#"printf '%s\n' {codeq-client,codeq-testserver}.workspace=true 'anyhow="1"' 'codeq.path="../../crates/cli"' \
+            >> $member/Cargo.toml
         for page in crates/client/README.md docs/use/{producers,workers,testing}.md; do
             printf '#[doc = include_str!("%s")] pub mod %s {}\n' "$PWD/release/$page" "$(basename ${page,,} .md)"
         done > $member/src/lib.rs
