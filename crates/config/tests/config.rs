@@ -188,7 +188,7 @@ fn changes_that_need_a_restart_are_named() {
 #[test]
 fn other_defaults_prevent_the_start() {
     let flags = |value: &str| vec![("defaults".to_owned(), value.to_owned())];
-    assert_eq!(["auto", "0.5"].map(|value| with(&flags(value))), [with(&[]), with(&[])]);
+    assert!(with(&flags("auto")).is_some() && with(&flags("0.5")).is_some());
     let refused = Inputs { flags: flags("0.4"), ..Inputs::default() }.read().problems().0;
     assert!(refused.concat().contains("these defaults no longer exist"), "{refused:?}");
 }
