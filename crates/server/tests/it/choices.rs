@@ -193,9 +193,11 @@ async fn an_interval_counts_from_its_start() {
         assert!(text(&schedule["nextRuns"][0], "at").starts_with(start), "{fields}: {schedule}");
     }
 
-    let refused = set_daily(&client, &format!("{start}Z"), &json!({"countsFromStart": false})).await;
-
-    assert_eq!((text(&refused, "code"), text(&refused, "field")), ("invalid_schedule", "countsFromStart"));
+    for interval in [json!({}), json!({"intervalSeconds": null, "cron": "@every 24h"})] {
+        let fields = with(json!({"countsFromStart": false}), &interval);
+        let refused = set_daily(&client, &format!("{start}Z"), &fields).await;
+        assert_eq!((text(&refused, "code"), text(&refused, "field")), ("invalid_schedule", "countsFromStart"));
+    }
     server.stop().await;
 }
 

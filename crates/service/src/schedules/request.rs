@@ -46,11 +46,6 @@ fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText
     if body.cron.is_some() && body.interval.is_some() {
         return Err(invalid("cron", "set either cron or intervalSeconds"));
     }
-    if body.counts_from_start == Some(false) && body.interval.is_some() && body.start_at.is_some() {
-        let detail = "an interval always counts from startAt; remove countsFromStart, and for the same runs as before \
-                      give a startAt that is a multiple of the interval since 1970";
-        return Err(invalid("countsFromStart", detail));
-    }
     let stated = body.cron.as_deref().map(|text| cron::read(text, warnings)).transpose()?;
     let Stated { cron, interval, time_zone } = stated.unwrap_or_default();
     // Clients send UTC as their default.
@@ -75,6 +70,11 @@ fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText
         },
         counts_from_start: false,
     };
+    if body.counts_from_start == Some(false) && rule.interval_ms.is_some() && rule.start_ms.is_some() {
+        let detail = "an interval always counts from startAt; remove countsFromStart, and for the same runs as before \
+                      give a startAt that is a multiple of the interval since 1970";
+        return Err(invalid("countsFromStart", detail));
+    }
     Ok(RuleText { counts_from_start: rule.starts_between_multiples(), ..rule })
 }
 
