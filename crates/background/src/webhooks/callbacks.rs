@@ -7,7 +7,7 @@ use api::Code;
 use api::json::Writer;
 use auth::rate_limits::{Client, Quota, RetryAfter};
 use base::rows::{Row, RowWriter};
-use base::{Index, Mono, ShardId};
+use base::{Index, Millis, Mono, ShardId};
 use bytes::Bytes;
 use cluster::Freshness;
 use observe::duties::CallKind;
@@ -39,8 +39,8 @@ pub(super) enum Next {
     Over,
     /// This node seems not to lead the shard. If it does, it must read the shard's callbacks again.
     Deposed,
-    /// Try again at this time of the node's clock.
-    At(Mono),
+    /// It has had this number of tries. Try again at this time of the node's clock.
+    At { due: Mono, tries: u32 },
     /// Try again after this time.
     After(Duration),
 }
@@ -50,14 +50,22 @@ pub(super) enum Next {
 pub(super) struct PendingCallback {
     pub(super) id: CallbackId,
     pub(super) task: TaskId,
+    /// The number of tries after which this one was planned.
+    pub(super) tries: u32,
     tenant: Arc<str>,
     command: Arc<str>,
 }
 
 impl PendingCallback {
     pub(super) fn of(callback: &Callback) -> PendingCallback {
-        let Callback { task, tenant, command, .. } = callback;
-        PendingCallback { id: callback.id(), task: *task, tenant: tenant.clone(), command: command.clone() }
+        let Callback { task, tries, tenant, command, .. } = callback;
+        PendingCallback {
+            id: callback.id(),
+            task: *task,
+            tries: *tries,
+            tenant: tenant.clone(),
+            command: command.clone(),
+        }
     }
 }
 
@@ -91,8 +99,12 @@ async fn prepare(courier: &Courier, pending: &PendingCallback) -> Result<(Callba
         return Err(Next::Deposed);
     }
     let callback = match find(&courier.shards, shard, pending.id).await {
-        Ok(Some(callback)) if !callback.has_failed => callback,
-        Ok(Some(_)) => return Err(Next::Over),
+        Ok(Some((callback, _))) if callback.has_failed => return Err(Next::Over),
+        // The plan is older than the last try, for example because it comes from a replayed entry.
+        Ok(Some((Callback { tries, .. }, wait))) if tries > pending.tries => {
+            return Err(Next::At { due: courier.shards.monotonic() + wait, tries });
+        }
+        Ok(Some((callback, _))) => callback,
         Ok(None) => return Err(vanished(courier, pending).await),
         Err(Unreadable) => return Err(Next::After(AGAIN)),
     };
@@ -134,7 +146,7 @@ async fn record_try(courier: &Courier, callback: &Callback, sent: Result<Respons
     let retry = CallbackOp::Retry { id: callback.id(), tries: callback.tries, delay, error: &reason };
     let due = courier.shards.monotonic() + delay;
     match propose(&courier.shards, callback.task.shard, retry).await {
-        Some(Ok(())) => Next::At(due),
+        Some(Ok(())) => Next::At { due, tries },
         Some(_) => Next::After(AGAIN),
         None => Next::Deposed,
     }
@@ -190,10 +202,15 @@ async fn end(courier: &Courier, callback: &Callback, is_delivered: bool, reason:
 /// The state of the shard cannot be read at the moment.
 struct Unreadable;
 
-async fn find(shards: &Shards, shard: ShardId, id: CallbackId) -> Result<Option<Callback>, Unreadable> {
+/// Reads a callback, and the time until its next try.
+async fn find(shards: &Shards, shard: ShardId, id: CallbackId) -> Result<Option<(Callback, Millis)>, Unreadable> {
     let of = CallbacksOf { from: Some(id), limit: 1, ..CallbacksOf::default() };
     let (_, page) = shards.read(shard, queries::callbacks(of), Freshness::STALE).await.map_err(|_| Unreadable)?;
-    Ok(page.found.into_iter().next().filter(|callback| callback.id() == id))
+    let found = page.found.into_iter().next().filter(|callback| callback.id() == id);
+    Ok(found.map(|callback| {
+        let wait = callback.due - page.now;
+        (callback, wait)
+    }))
 }
 
 /// Reads the task of a callback with its payload and history. `None`: it is live again or was deleted.
@@ -231,7 +248,7 @@ async fn ended_task(shards: &Shards, tenant: &Arc<str>, id: TaskId) -> Result<Op
 async fn has_task(shards: &Shards, callback: &Callback) -> bool {
     for _ in 0..5 {
         let again = find(shards, callback.task.shard, callback.id()).await;
-        let is_same = matches!(&again, Ok(Some(again)) if again.record.is_none());
+        let is_same = matches!(&again, Ok(Some((again, _))) if again.record.is_none());
         if !is_same || !matches!(same_end(shards, callback).await, Ok(None)) {
             return true;
         }

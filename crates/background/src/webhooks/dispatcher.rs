@@ -284,7 +284,7 @@ impl Dispatcher {
         let (id, (next, has_answered)) = ended.unwrap_or_else(|bug| (bug.id(), (Next::After(POLL_INTERVAL), None)));
         let (target, job) = self.running.remove(&id).expect("a call is known until it ends");
         self.lanes.end(&target, has_answered);
-        let Job::Callback(pending) = job else { return };
+        let Job::Callback(mut pending) = job else { return };
         let again = match self.known.remove(&(pending.task.shard, pending.id)) {
             Some(Place::Lanes { again }) => again,
             _ => None,
@@ -295,7 +295,10 @@ impl Dispatcher {
                 self.inbox.news.lock().led.remove(&pending.task.shard);
                 None
             }
-            Next::At(due) => Some(due),
+            Next::At { due, tries } => {
+                pending.tries = tries;
+                Some(due)
+            }
             Next::After(wait) => Some(self.courier.shards.monotonic() + Millis(wait.as_millis() as u64 + 1)),
         };
         if let Some(due) = due.into_iter().chain(again).min() {
