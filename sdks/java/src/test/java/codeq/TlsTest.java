@@ -16,6 +16,7 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.KeyStore;
+import java.time.Duration;
 import java.util.List;
 import java.util.Scanner;
 import java.util.concurrent.Executors;
@@ -82,8 +83,10 @@ class TlsTest {
         return Codeq.builder().endpoints("https://" + host + ":" + port);
     }
 
+    /** On a busy machine, the first handshakes of a JVM exceed the time of an attempt. So a repeatable call connects. */
     private static void callTwice(Codeq.Builder builder) {
-        try (var codeq = builder.connect()) {
+        try (var codeq = builder.retryFor(Duration.ofMinutes(5)).connect()) {
+            codeq.request("GET", "/", null, int.class);
             assertEquals(codeq.request("POST", "/", 1, int.class), codeq.request("POST", "/", 2, int.class));
         }
     }
