@@ -89,12 +89,7 @@ pub(super) const CI: &[Stage] = &[
     // The first step of the simulator builds it.
     Stage::Lanes(&[CLUSTERS, DEPLOYMENT, &[simulation("nice -n 19 cargo xtask sim --regress")]]),
     // Beside the load of the clusters, the servers of these tests would answer too late.
-    Stage::Lanes(&[
-        SCENARIOS,
-        &[suite("cargo xtask sdks python --part suite", &[SUITES, PYTHON_SUITE])],
-        OTHER_SUITES,
-        COMPUTATIONS,
-    ]),
+    Stage::Lanes(&[PARALLEL_TESTS, OTHER_SUITES, COMPUTATIONS]),
 ];
 
 const fn of_core(job: &'static str, command: &'static str) -> Step {
@@ -148,10 +143,12 @@ const DEPLOYMENT: &[Step] = &[
     ]]),
 ];
 
-const SCENARIOS: &[Step] = &[
+/// Each of these fills both cores. Two at a time would starve the other suites, whose clients have time limits.
+const PARALLEL_TESTS: &[Step] = &[
     step("sdks", "cargo xtask sdks --part scenarios"),
     step("releases", "cargo xtask sdks --part released-sdk").after_changes_of(&[SERVER, RELEASED]),
     step("releases", "cargo xtask sdks --part released-manual").after_changes_of(&[SERVER, RELEASED, SDKS]),
+    suite("cargo xtask sdks python --part suite", &[SUITES, PYTHON_SUITE]),
 ];
 
 /// `cargo test` and clippy are the suite of the Rust SDK.
