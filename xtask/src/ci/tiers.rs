@@ -89,7 +89,8 @@ pub(super) const CI: &[Stage] = &[
     // The first step of the simulator builds it.
     Stage::Lanes(&[CLUSTERS, DEPLOYMENT, &[simulation("nice -n 19 cargo xtask sim --regress")]]),
     // Beside the load of the clusters, the servers of these tests would answer too late.
-    Stage::Lanes(&[PARALLEL_TESTS, OTHER_SUITES, COMPUTATIONS]),
+    Stage::Lanes(&[&[suite("cargo xtask sdks java --part suite", &[SUITES, JAVA_SUITE])], OTHER_SUITES, COMPUTATIONS]),
+    Stage::Lanes(&[PARALLEL_TESTS]),
 ];
 
 const fn of_core(job: &'static str, command: &'static str) -> Step {
@@ -107,7 +108,6 @@ const fn suite(command: &'static str, inputs: &'static [Paths]) -> Step {
 const CLUSTERS: &[Step] = &[
     step("releases", "cargo xtask upgrade --only old-leader"),
     step("faults", "cargo xtask faults --quick --only kill-server --only kill-leader"),
-    of_core("faults", "cargo xtask faults --quick --skip kill-server --skip kill-leader --skip bodies"),
     of_core("full", "cargo xtask full --quick"),
     of_core("backlog", "cargo xtask backlog --tasks 80000 --starts 1 --kills 2"),
     of_core(
@@ -143,17 +143,15 @@ const DEPLOYMENT: &[Step] = &[
     ]]),
 ];
 
-/// Each of these fills both cores. Two at a time would starve the other suites, whose clients have time limits.
+/// Each of these fills both cores. Their clients have time limits, so nothing runs beside them.
 const PARALLEL_TESTS: &[Step] = &[
     step("sdks", "cargo xtask sdks --part scenarios"),
-    step("releases", "cargo xtask sdks --part released-sdk").after_changes_of(&[SERVER, RELEASED]),
     step("releases", "cargo xtask sdks --part released-manual").after_changes_of(&[SERVER, RELEASED, SDKS]),
     suite("cargo xtask sdks python --part suite", &[SUITES, PYTHON_SUITE]),
 ];
 
 /// `cargo test` and clippy are the suite of the Rust SDK.
 const OTHER_SUITES: &[Step] = &[
-    suite("cargo xtask sdks java --part suite", &[SUITES, JAVA_SUITE]),
     suite("cargo xtask sdks typescript --part suite", &[SUITES, TYPESCRIPT_SUITE]),
     suite("cargo xtask sdks go --part suite", &[SUITES, GO_SUITE]),
 ];

@@ -47,7 +47,7 @@ pub(crate) struct SdksArgs {
     /// Run only this conformance scenario. May be repeated.
     #[arg(long, value_name = "SCENARIO")]
     only: Vec<String>,
-    /// Number of languages that run side by side. Default: 3, or 1 if the variable CODEQ_TEST_TIMED is set.
+    /// Number of languages that run side by side. Default: 2, or 1 if the variable CODEQ_TEST_TIMED is set.
     #[arg(long)]
     jobs: Option<usize>,
 }
@@ -70,8 +70,9 @@ enum Part {
 /// What the subjects of the last release depend on, besides that release.
 const KEPT_INPUTS: &[&str] = &[".python-version", "xtask/src/exceptions.rs", "xtask/src/sdks/released.rs"];
 
-/// Most steps of a language wait for servers or the disk while another language compiles.
-const SIDE_BY_SIDE: usize = 3;
+/// Most steps of a language wait for servers or the disk while another language compiles. Each runs six scenarios at a
+/// time, and with three languages, two cores can miss the time limits of the clients.
+const SIDE_BY_SIDE: usize = 2;
 
 /// Runs the worker of the manual in the background, then the producer, and stops the worker. A Java program exits with
 /// 143 after SIGTERM.
