@@ -4,10 +4,12 @@
 //! of the allocator. Clients can fill memory without creating tasks, for example with responses that they do not read.
 //! The last resort against that is to close their connections.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::settings::Limits;
 use service::shards::Node;
+use tokio::sync::Notify;
 
 use crate::runner::Duty;
 
@@ -42,13 +44,17 @@ pub(super) struct MemoryWatch {
     shed: Shed,
     /// Number of connections that were closed for lack of memory.
     closed: usize,
+    /// Is notified of each step of growth, and the least use since the last one, in bytes.
+    growth: Arc<Notify>,
+    least: u64,
 }
 
 impl MemoryWatch {
     /// Returns `None` if there is no budget.
-    pub(super) fn new(node: &Node, limits: &Limits, shed: Shed) -> Option<MemoryWatch> {
+    pub(super) fn new(node: &Node, limits: &Limits, shed: Shed, growth: Arc<Notify>) -> Option<MemoryWatch> {
         let limit_read = limits.memory_budget_is_default.then(Instant::now);
-        Some(MemoryWatch { node: node.clone(), budget: limits.memory_budget?, limit_read, shed, closed: 0 })
+        let budget = limits.memory_budget?;
+        Some(MemoryWatch { node: node.clone(), budget, limit_read, shed, closed: 0, growth, least: 0 })
     }
 
     fn maybe_follow_limit(&mut self) {
@@ -67,6 +73,11 @@ impl MemoryWatch {
     }
 
     fn on_measured(&mut self, used: u64) {
+        self.least = self.least.min(used);
+        if used - self.least >= self.budget / STEP_PART {
+            self.least = used;
+            self.growth.notify_one();
+        }
         self.node.set_memory(used, self.budget);
         let Some(bytes_max) = connection_bytes_max(used, self.budget) else { return };
         let before = self.closed;

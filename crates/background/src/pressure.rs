@@ -13,6 +13,7 @@ use service::error::{LegacyErrorText, rejected};
 use service::shards::Shards;
 use service::usage::Usage;
 use service::{operations, queries};
+use tokio::sync::Notify;
 
 use crate::runner::Duty;
 
@@ -34,6 +35,8 @@ const CONSERVING_TASKS_MIN: u64 = 1_000;
 pub(super) struct PressureWatch {
     shards: Shards,
     metrics: Arc<Metrics>,
+    /// Reports a sudden growth of the memory, whose owner the account must show before a limit is reached.
+    growth: Arc<Notify>,
     /// The last reading of each shard.
     usage: Vec<ShardUsage>,
     has_warned_of_slices: bool,
@@ -45,12 +48,13 @@ pub(super) struct PressureWatch {
 }
 
 impl PressureWatch {
-    pub(super) fn new(shards: Shards, metrics: Arc<Metrics>) -> PressureWatch {
+    pub(super) fn new(shards: Shards, metrics: Arc<Metrics>, growth: Arc<Notify>) -> PressureWatch {
         let usage = shards.all().map(|_| ShardUsage::default()).collect();
         PressureWatch {
             usage,
             shards,
             metrics,
+            growth,
             has_warned_of_slices: false,
             account_read: None,
             account_pause: Duration::ZERO,
@@ -60,14 +64,10 @@ impl PressureWatch {
 
     /// Returns whether the usage has changed.
     async fn run_once(&mut self) -> bool {
-        let (shards, before) = (&self.shards, self.usage.clone());
-        let readings = shards.all().map(|shard| shards.read(shard, queries::usage(), Freshness::STALE));
-        for (usage, reading) in self.usage.iter_mut().zip(futures_util::future::join_all(readings).await) {
-            // A shard that is being replaced will need about as much as before.
-            if let Ok((_, read)) = reading {
-                *usage = read;
-            }
-        }
+        let has_changed = self.read_usage().await;
+        // The account comes first, so that each new reserve has its owner.
+        self.maybe_renew_account(has_changed).await;
+        let shards = &self.shards;
         shards.admission().set_usage(&self.usage);
         self.metrics.tasks_paged.store(self.usage.iter().map(|usage| usage.paged_tasks).sum(), Relaxed);
         let live_tasks: u64 = self.usage.iter().map(|usage| usage.live_tasks).sum();
@@ -98,6 +98,19 @@ impl PressureWatch {
                 "a shard has {FINE_SLICES_MAX} slices of ended tasks, so further tasks can be kept for twice their \
                  retention time or idempotency window; use fewer different times in the policies of queues"
             );
+        }
+        has_changed
+    }
+
+    /// Returns whether the usage has changed.
+    async fn read_usage(&mut self) -> bool {
+        let (shards, before) = (&self.shards, self.usage.clone());
+        let readings = shards.all().map(|shard| shards.read(shard, queries::usage(), Freshness::STALE));
+        for (usage, reading) in self.usage.iter_mut().zip(futures_util::future::join_all(readings).await) {
+            // A shard that is being replaced will need about as much as before.
+            if let Ok((_, read)) = reading {
+                *usage = read;
+            }
         }
         self.usage != before
     }
@@ -142,9 +155,10 @@ impl Duty for PressureWatch {
     async fn run(&mut self) {
         loop {
             let has_changed = self.run_once().await;
-            self.maybe_renew_account(has_changed).await;
             self.check_limits();
-            tokio::time::sleep(if has_changed { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
+            let interval = if has_changed { BUSY_INTERVAL } else { IDLE_INTERVAL };
+            // Both outcomes begin the next reading.
+            let _ = tokio::time::timeout(interval, self.growth.notified()).await;
         }
     }
 }

@@ -70,12 +70,13 @@ impl Background {
         let SharedState { shards, settings, webhooks, .. } = shared;
         let node = shards.node();
 
+        let growth = Arc::default();
         let steps = Runner::new("codeq-bulk")
             .with(BulkSteps::new(shards.clone(), shared.wake_bulk.clone().into(), settings.limits.bulk_rate_max))
             .with(ScheduleSteps::new(shards.clone(), signals.schedules.clone(), metrics.clone()))
             .with(Outbox::new(shards.clone(), signals.outbox.clone()))
             .with(BatchWaking::new(shards.clone(), signals.batches.clone(), metrics.clone()))
-            .with(PressureWatch::new(shards.clone(), metrics.clone()))
+            .with(PressureWatch::new(shards.clone(), metrics.clone(), Arc::clone(&growth)))
             .with(SessionWatch::new(shards.clone(), settings.limits.memory_budget, metrics.clone()))
             .with(BatchReview::new(shards.clone(), settings.node.clock.clone()));
         let courier = Arc::new(Courier {
@@ -93,7 +94,7 @@ impl Background {
         ];
 
         let exporter = spans.map(|spans| Exporter::new(spans, node.clone(), &node.identity().node));
-        let memory = MemoryWatch::new(node, &settings.limits, shed);
+        let memory = MemoryWatch::new(node, &settings.limits, shed, growth);
         let busy_workers = BusyWorkers { shards: shards.clone(), workers: shared.workers.clone() };
         let of_node = [
             memory.map(|duty| Runner::new("codeq-budget").with(duty)),

@@ -62,7 +62,7 @@ families! {
     DLQ_DEPTH Gauge "codeq_dlq_depth" ["command"] "Dead letters.";
     OLDEST_READY Gauge "codeq_oldest_ready_seconds" ["command"]
         "Time for which the oldest ready task has waited. Absent for queues without ready tasks.";
-    TASKS_PAGED Gauge "codeq_tasks_paged" [] "Ready and delayed tasks that this node has only on disk.";
+    TASKS_PAGED Gauge "codeq_tasks_paged" [] "Live tasks that this node has only on disk.";
     USAGE Gauge "codeq_usage_bytes" ["resource", "kind", "command"]
         "Estimated memory or disk space of a kind of data on this node. The command is empty for data of no queue.";
     BATCHES_OPEN Gauge "codeq_batches_open" []

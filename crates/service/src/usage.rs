@@ -41,8 +41,12 @@ impl Usage {
                     }
                     account.add(item);
                 }
+                for (tenant, bytes) in page.leases {
+                    account.tenants.entry(tenant).or_default().lease_bytes += bytes;
+                }
             }
         }
+        account.divide_among_tasks(self.shards.admission().drain_bytes());
         Ok((account, items))
     }
 

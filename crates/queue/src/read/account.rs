@@ -8,7 +8,7 @@ use crate::read::capacity::Capacity;
 use crate::state::bindings::KEY_BYTES;
 use crate::state::paging::{HELD_BYTES, LINE_BYTES, REDRIVABLE_BYTES, RESIDENT_BYTES};
 use crate::state::queue::Queue;
-use crate::types::account::{Item, Kind, Page};
+use crate::types::account::{Item, Kind, Page, part_of};
 use crate::types::admission::{Footprint, RESERVED_DISK_BYTES, RESERVED_MEMORY_BYTES, START_COPIES, TASK_BYTES};
 use crate::types::session::SESSION_BYTES;
 
@@ -49,9 +49,11 @@ impl Capacity<'_> {
     /// Returns the items of the queues from number `first` on. The last page also has the items without a queue.
     pub(crate) fn account(&self, first: u32) -> Page {
         let (mut items, mut queues) = (Items::default(), self.store.tasks().queues().numbered_from(first));
+        let mut leases = Vec::new();
         for (_, queue) in queues.by_ref().take(PAGE_QUEUES_MAX) {
             items.add(&queue.tenant, Kind::Tasks, Some(&queue.command), self.tasks_of(queue));
             items.add(&queue.tenant, Kind::Policies, Some(&queue.command), policy_of(queue));
+            leases.extend((queue.holders.leases > 0).then(|| (queue.tenant.clone(), queue.lease_bytes())));
         }
         let next = queues.next().map(|(number, _)| number);
         if next.is_none() {
@@ -59,7 +61,7 @@ impl Capacity<'_> {
             self.add_batches(&mut items);
             self.add_others(&mut items);
         }
-        Page { items: items.0, next }
+        Page { items: items.0, leases, next }
     }
 
     fn tasks_of(&self, queue: &Queue) -> Footprint {
@@ -68,9 +70,12 @@ impl Capacity<'_> {
             .keyed
             .as_ref()
             .map_or(0, |keyed| (keyed.turns.len() + keyed.lanes.len()) as u64 * LINE_BYTES + keyed.paged * HELD_BYTES);
-        let results = self.limits.capped(all.results + queue.expected_results(), all);
+        let results = self.limits.record_bytes(all.results + queue.expected_results(), all);
+        let cached =
+            part_of(self.store.cached_payload_bytes(), resident.payloads, self.store.tasks().resident().payloads);
+        let in_memory = resident.tasks * (RESIDENT_BYTES + RESERVED_MEMORY_BYTES) + resident.extras + cached;
         Footprint {
-            memory: resident.tasks * (RESIDENT_BYTES + RESERVED_MEMORY_BYTES) + resident.extras + of_keys,
+            memory: in_memory + of_keys + queue.due_bytes() + queue.lease_bytes(),
             disk: all.tasks * (TASK_BYTES + RESERVED_DISK_BYTES) + all.extras + all.payloads + results,
         }
     }

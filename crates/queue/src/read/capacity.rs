@@ -10,7 +10,7 @@ use crate::state::paging::Scope;
 use crate::state::queue::QUEUES_MAX;
 use crate::task::store::TaskStore;
 use crate::types::admission::{
-    Demand, Level, Pressure, RESERVED_RESULT_BYTES, ShardUsage, Shortage, Storage, TASK_BYTES, admit,
+    Demand, Level, Pressure, RESERVED_RESULT_BYTES, ShardUsage, Shortage, Storage, TASK_BYTES, admit, unused_bytes,
 };
 use crate::types::batches::BatchOp;
 use crate::types::op::{End, Op};
@@ -29,9 +29,17 @@ pub(crate) struct NodeLimits {
 
 impl NodeLimits {
     /// Limits the `bytes` that some tasks reserve for results beyond [`RESERVED_RESULT_BYTES`].
-    pub(super) fn capped(self, bytes: u64, of: Sizes) -> u64 {
+    fn capped(self, bytes: u64, of: Sizes) -> u64 {
         let each = self.result_bytes.unwrap_or(u64::MAX).saturating_sub(RESERVED_RESULT_BYTES as u64);
         bytes.min(each.saturating_mul(of.reserving))
+    }
+
+    /// Returns the disk space that the records of some tasks need beyond that of any task,
+    /// if their results have `results` beyond [`RESERVED_RESULT_BYTES`]. A record also has the extras of its task, so
+    /// even a small result can make it take a whole page.
+    pub(super) fn record_bytes(self, results: u64, of: Sizes) -> u64 {
+        let results = self.capped(results, of);
+        results + unused_bytes(of.tasks, results + of.extras)
     }
 }
 
@@ -137,6 +145,7 @@ impl Capacity<'_> {
         let (in_memory, held) = (tasks.resident(), self.features.held.usage());
         let dormant = self.features.observers.batches.dormant_bytes().values().sum::<usize>() as u64;
         let result_bytes = self.limits.capped(tasks.sizes.results, tasks.sizes);
+        let record_bytes = self.limits.record_bytes(tasks.sizes.results, tasks.sizes);
         let of_shard = reached_limit(Demand::StartsTasks, &self.pressure(None));
         let of_queues = (tasks.queues().len() >= QUEUES_MAX).then_some(Rejection::TooManyQueues);
         ShardUsage {
@@ -153,8 +162,9 @@ impl Capacity<'_> {
             sessions: self.store.session_usage(),
             waiting_bytes: batches.bytes as u64 + held.bytes,
             result_bytes,
-            expected_bytes: self.limits.capped(tasks.sizes.results + tasks.expected_results, tasks.sizes)
-                - result_bytes,
+            unused_bytes: record_bytes - result_bytes,
+            expected_bytes: self.limits.record_bytes(tasks.sizes.results + tasks.expected_results, tasks.sizes)
+                - record_bytes,
             unsaved_bytes: self.store.unsaved_bytes() + self.features.values.unsaved_bytes(),
             reached_limit: of_shard.or(of_queues).or_else(|| self.features.observers.batches.reached_limit()),
         }

@@ -9,7 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use base::machine::NextDue;
 use base::{LeaseTime, Millis, ScheduleTime, Stamps};
 
-use crate::state::task::{Due, estimate};
+use crate::state::task::{Due, Task, estimate};
 use crate::state::window::{Order, Position};
 
 /// The deadlines of a shard: those of all leases, and the first one of each queue with delayed tasks.
@@ -159,8 +159,7 @@ impl DueIndex {
         while late.len() < limit && !queues.is_empty() {
             queues.retain_mut(|tasks| tasks.next().map(|task| late.push(task)).is_some());
         }
-        let leases = self.leases.range(..=(now.lease, u64::MAX)).take(limit);
-        late.extend(leases.map(|(time, key)| (Reverse(now.lease - *time), *key)));
+        late.extend(self.due_leases(now, limit).map(|(time, key)| (Reverse(now.lease - time), key)));
         late.sort_unstable();
         late.into_iter().map(|(_, key)| key).collect()
     }
@@ -202,9 +201,14 @@ impl DueIndex {
         assert!(self.expiries.remove(&(time, key)), "the expiry of a waiting task is in the index");
     }
 
-    /// Returns all leased tasks.
-    pub(crate) fn leased(&self) -> impl Iterator<Item = u64> {
-        self.leases.iter().map(|(_, key)| *key)
+    /// Returns the deadlines and tasks of the first `limit` leases that have expired.
+    pub(crate) fn due_leases(&self, now: Stamps, limit: usize) -> impl Iterator<Item = (LeaseTime, u64)> {
+        self.leases.range(..=(now.lease, u64::MAX)).take(limit).copied()
+    }
+
+    /// Returns whether a task is leased, and the index has its deadline.
+    pub(crate) fn has_lease_of(&self, task: &Task) -> bool {
+        task.lease().is_some_and(|lease| self.leases.contains(&(lease.deadline, task.key)))
     }
 
     /// Returns the next task that has expired.

@@ -24,11 +24,21 @@ pub(crate) struct KeyedTasks {
     pub(crate) held_keys: KeySet,
     /// The number of those that this replica has only in its checkpoint.
     pub(crate) paged: u64,
+    pub(crate) paged_delayed: PagedDelayed,
     /// The number of live tasks of each fairness key.
     pub(crate) live: Counts,
     /// The number of held tasks that can start without the end of a lease.
     pub(crate) next: usize,
     pub(crate) paces: Paces,
+}
+
+/// The delayed tasks with keys that are paged out. They need memory again when they become due.
+#[derive(Default)]
+pub(crate) struct PagedDelayed {
+    pub(crate) by_key: Counts,
+    pub(crate) tasks: u64,
+    /// The number of those that would then stay at the front of their line.
+    pub(crate) staying: u64,
 }
 
 impl KeyedTasks {

@@ -6,7 +6,6 @@ use base::ScheduleTime;
 use base::map::IdMap;
 
 use crate::state::bindings::KeyNeeds;
-use crate::state::counts::Counts;
 use crate::state::key_logs::KeyScope;
 use crate::state::task::Task;
 use crate::state::window::{Position, Sequence};
@@ -20,6 +19,10 @@ pub(crate) const HELD_BYTES: u64 = 17;
 
 /// An estimate of the memory of a turn or a lane, in bytes.
 pub(crate) const LINE_BYTES: u64 = 150;
+
+/// The memory that a leased task keeps when it is paged out, and that of a worker with leases in a queue, in bytes.
+pub(crate) const LEASE_BYTES: u64 = 36;
+pub(crate) const HOLDER_BYTES: u64 = 250;
 
 /// Returns the memory of a live task, in bytes. Payloads have a limit of their own.
 pub(crate) fn weight(task: &Task) -> u64 {
@@ -43,11 +46,12 @@ pub(crate) struct Paging {
     /// All tasks that expire up to this position are in memory. `None`: all that expire.
     pub(crate) expiry_frontier: Option<Position>,
     pub(crate) removed: Removed,
-    pub(crate) delayed_keyed: DelayedKeyed,
 
     /// The held tasks that the waiting entry needs, and those that further entries probably will, with their queues.
     pub(crate) needed: BTreeMap<u64, u32>,
     pub(crate) ahead: BTreeMap<u64, u32>,
+    /// The tasks whose leases expire in the waiting entry.
+    pub(crate) due_leases: BTreeSet<u64>,
     /// The tasks that the waiting entry and the waiting queries name.
     pub(crate) named: BTreeMap<u64, Scope>,
     /// The keys that fetches have looked for, for as long as they are named.
@@ -76,15 +80,6 @@ pub(crate) struct Paging {
     pub(crate) fetched_bytes: u64,
 }
 
-/// The delayed tasks with keys that are paged out. They need memory again when they become due.
-#[derive(Default)]
-pub(crate) struct DelayedKeyed {
-    pub(crate) by_key: Counts,
-    pub(crate) tasks: u64,
-    /// The number of those that would then stay at the front of their line.
-    pub(crate) staying: u64,
-}
-
 /// A pass over all tasks in memory, which evicts those that can leave.
 #[derive(Default)]
 pub(crate) struct Sweep {
@@ -93,7 +88,9 @@ pub(crate) struct Sweep {
     pub(crate) key: u64,
     /// The sequences whose heads it has shortened.
     pub(crate) trimmed: BTreeSet<Sequence>,
+    /// The memory of the tasks that it has kept, and of the leased ones that it has examined, in bytes.
     pub(crate) kept_bytes: u64,
+    pub(crate) leased_bytes: u64,
 }
 
 /// The keys of tasks that have ended or were deleted, while a fetch can still find their former rows.
@@ -134,6 +131,7 @@ impl Paging {
         self.wants_expiries = false;
         self.named.clear();
         self.needed.clear();
+        self.due_leases.clear();
         self.removed.saved.clear();
     }
 }

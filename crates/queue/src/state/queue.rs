@@ -12,6 +12,7 @@ use crate::state::dirty::DirtyMark;
 use crate::state::holders::Holders;
 use crate::state::lanes::KeyedTasks;
 use crate::state::limiter::{Access, QueueLimiter, TenantLimiter};
+use crate::state::paging::{HELD_BYTES, HOLDER_BYTES, LEASE_BYTES, LINE_BYTES, RESIDENT_BYTES};
 use crate::state::pause::Pause;
 use crate::state::task::Slot;
 use crate::state::wait_keys::{work_in, work_of};
@@ -173,6 +174,18 @@ impl Queue {
     /// Returns by how much the results of its live tasks will exceed their reserves if they are like the recent ones.
     pub(crate) fn expected_results(&self) -> u64 {
         (self.recent_results / RECENT_RESULTS * self.sizes.reserving).saturating_sub(self.sizes.results)
+    }
+
+    /// Returns the memory that its delayed tasks with keys which are paged out will take when due, in bytes.
+    pub(crate) fn due_bytes(&self) -> u64 {
+        let Some(delayed) = self.keyed.as_ref().map(|keyed| &keyed.paged_delayed) else { return 0 };
+        let task = RESIDENT_BYTES + self.paged.extras / self.paged.tasks.max(1) + LINE_BYTES;
+        delayed.tasks * HELD_BYTES + delayed.staying * task
+    }
+
+    /// Returns the memory that its leases take even if their tasks are paged out, in bytes.
+    pub(crate) fn lease_bytes(&self) -> u64 {
+        self.holders.leases * LEASE_BYTES + self.holders.workers() * HOLDER_BYTES
     }
 
     pub(crate) fn new(tenant: Arc<str>, command: Arc<str>, owner: u32) -> Queue {

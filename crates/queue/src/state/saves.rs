@@ -8,7 +8,7 @@ use base::rows::{Changes, TableId};
 use crate::state::bindings::KeyRow;
 use crate::state::dirty::SaveState;
 use crate::state::ledger::UsageRow;
-use crate::types::admission::TASK_BYTES;
+use crate::types::admission::{TASK_BYTES, unused_bytes};
 
 /// The changes since the last freeze, without those of live tasks, queues and tenants, and the part of the frozen state
 /// that is not collected yet.
@@ -48,8 +48,9 @@ const PAGE_BYTES: u64 = 4 << 10;
 impl PendingRows {
     /// Counts a new row with texts of this size. It is written to SQLite's log, and then to the file.
     pub(crate) fn count_insertion(&mut self, bytes: usize) {
-        self.row_bytes[0] += TASK_BYTES + bytes as u64;
-        self.disk_bytes += 2 * (TASK_BYTES + bytes as u64);
+        let bytes = TASK_BYTES + bytes as u64 + unused_bytes(1, bytes as u64);
+        self.row_bytes[0] += bytes;
+        self.disk_bytes += 2 * bytes;
     }
 
     /// Counts changes of keys in a large index, in which each has a page of its own.

@@ -195,8 +195,7 @@ impl TaskStore {
     /// Adds the fairness keys of a queue to which limits can apply: those with leased tasks or with recent starts.
     pub(super) fn add_limited_keys(&self, queue: u32, names: &mut BTreeSet<Box<str>>) {
         let Some(keyed) = &self.tasks.queues[queue as usize].keyed else { return };
-        let leased = self.tasks.due.leased().map(|key| self.tasks.get(self.tasks.find(key).expect("it has a lease")));
-        names.extend(leased.filter(|task| task.queue == queue).filter_map(Task::fairness_key));
+        names.extend(keyed.lanes.iter().filter(|(_, lane)| lane.leased > 0).map(|(name, _)| name.clone()));
         names.extend(keyed.paces.keys().map(|name| Box::from(&**name)));
     }
 

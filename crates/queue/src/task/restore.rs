@@ -37,6 +37,9 @@ use crate::types::task_state::State;
 /// The data format of version 0.4.
 const FORMAT_OF_0_4: u32 = 3;
 
+/// A start does not know the limit of memory yet. It keeps this much of the leased tasks for each task of a head.
+const LEASED_BYTES_PER_HEAD: u64 = 4 << 10;
+
 /// Restores the tasks from the rows of a checkpoint.
 pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskStore, Unreadable> {
     let mut store = TaskStore::new(info);
@@ -219,6 +222,9 @@ struct Unsorted {
     ready: Vec<Slot>,
     /// Those that have the turn of their ordering key.
     with_turn: Vec<Slot>,
+    /// The memory of the leased tasks so far, and the most that they may keep, in bytes.
+    leased_bytes: u64,
+    leased_bytes_max: u64,
 }
 
 impl Unsorted {
@@ -228,7 +234,7 @@ impl Unsorted {
             return Ok(false);
         }
         let LiveRow { tenant, command, mut task, has_turn } = LiveRow::read(key, row)?;
-        if !admit.takes(&task) {
+        if !admit.takes(&task) || store.tasks.due.has_lease_of(&task) {
             return Ok(false);
         }
         task.queue = store.queue_id(tenant, command).ok_or(Malformed)?;
@@ -255,9 +261,10 @@ impl Unsorted {
             }
         }
         let (has_keys, is_in_sequence) = (task.has_keys(), position_of(task).is_some());
-        if task.lease().is_none() {
-            store.watch_expiry(slot);
-        }
+        let is_surplus = task.lease().is_some()
+            && !has_turn
+            && store.is_surplus_lease(task, &mut self.leased_bytes, self.leased_bytes_max);
+        store.watch_expiry(slot);
         store.tasks.add_usage(slot);
         if has_turn {
             self.with_turn.push(slot);
@@ -265,7 +272,7 @@ impl Unsorted {
             store.restore_keys(slot, false);
         }
         // Further tasks can only move it away from the front of its line.
-        if may_stay_on_disk && !store.is_pinned_by_keys(store.tasks.get(slot)) {
+        if (may_stay_on_disk || is_surplus) && !store.is_pinned_by_keys(store.tasks.get(slot)) {
             store.evict(slot);
         }
         Ok(is_in_sequence)
@@ -278,7 +285,9 @@ fn restore_live(
     mut backlogs: BTreeMap<u32, Backlog>,
     rows: &mut dyn RowSource,
 ) -> Result<(), Unreadable> {
-    let mut unsorted = Unsorted::default();
+    let head = store.paging_head.filter(|_| rows.lookup_for(&[LIVE]).is_some());
+    let leased_bytes_max = head.map_or(u64::MAX, |head| u64::from(head) * LEASED_BYTES_PER_HEAD);
+    let mut unsorted = Unsorted { leased_bytes_max, ..Unsorted::default() };
     if let Some(lookup) = rows.lookup_for(&[LIVE]).filter(|_| !backlogs.is_empty()) {
         store
             .restore_residents(lookup, &backlogs, |store, key, row, admit| unsorted.restore(store, key, row, admit))?;
@@ -292,7 +301,7 @@ fn restore_live(
             unsorted.restore(store, key as u64, row, Admit::Any).map(drop)
         })?;
     }
-    let Unsorted { mut ready, mut with_turn } = unsorted;
+    let Unsorted { mut ready, mut with_turn, .. } = unsorted;
     with_turn.sort_unstable_by_key(|slot| store.tasks.get(*slot).key);
     with_turn.into_iter().for_each(|slot| store.restore_keys(slot, true));
     let queues: Vec<u32> = store.tasks.queues.numbered_from(0).map(|(number, _)| number).collect();

@@ -157,6 +157,11 @@ impl TaskStore {
         self.cache.bytes_max = bytes_max;
     }
 
+    /// Returns the size of the payloads of live tasks in memory, in bytes.
+    pub(crate) fn cached_payload_bytes(&self) -> u64 {
+        self.cache.bytes
+    }
+
     pub(crate) fn limit_resident(&mut self, bytes_max: u64) {
         self.paging.bytes_max = bytes_max;
     }

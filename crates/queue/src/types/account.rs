@@ -68,6 +68,8 @@ pub struct Item {
 pub struct Page {
     /// The items.
     pub items: Vec<Item>,
+    /// For each queue with leases, its tenant and its part of [`Tenant::lease_bytes`].
+    pub leases: Vec<(Arc<str>, u64)>,
     /// The number of the queue with which the next page begins.
     pub next: Option<u32>,
 }
@@ -84,6 +86,8 @@ pub struct Account {
 pub struct Tenant {
     /// The sum of the rows.
     pub total: Footprint,
+    /// The part of that memory which only the end of leases can free, in bytes.
+    pub lease_bytes: u64,
     /// By kind and queue.
     pub rows: BTreeMap<(Kind, Option<Arc<str>>), Footprint>,
 }
@@ -98,6 +102,24 @@ impl Account {
             tenant.fold_small_queues();
         }
     }
+
+    /// Divides memory that the node reserves for all live tasks, in proportion to the memory that they have.
+    pub fn divide_among_tasks(&mut self, bytes: u64) {
+        let rows = self.tenants.values().flat_map(|tenant| &tenant.rows);
+        let sum: u64 = rows.filter(|((kind, _), _)| *kind == Kind::Tasks).map(|(_, row)| row.memory).sum();
+        for tenant in self.tenants.values_mut() {
+            for (_, row) in tenant.rows.iter_mut().filter(|((kind, _), _)| *kind == Kind::Tasks) {
+                let part = part_of(bytes, row.memory, sum);
+                row.memory += part;
+                tenant.total.memory += part;
+            }
+        }
+    }
+}
+
+/// Returns as much of `bytes` as `own` is of `all`.
+pub(crate) fn part_of(bytes: u64, own: u64, all: u64) -> u64 {
+    (u128::from(bytes) * u128::from(own)).checked_div(all.into()).unwrap_or(0) as u64
 }
 
 impl Tenant {
@@ -129,7 +151,7 @@ mod tests {
             let queue = Some(number.to_string().into());
             account.add(Item { tenant: "acme".into(), kind: Kind::Tasks, queue, footprint });
         }
-        let Tenant { total, rows } = &account.tenants["acme"];
+        let Tenant { total, rows, .. } = &account.tenants["acme"];
         assert_eq!((total.disk, rows.values().map(|row| row.disk).sum()), (5_999, 5_999));
         assert_eq!(rows[&(Kind::Tasks, Some("3".into()))].disk, 5_000);
         assert!(rows.len() <= 2 * QUEUE_ROWS_MAX);

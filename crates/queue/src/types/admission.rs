@@ -35,6 +35,14 @@ pub const TASK_BYTES: u64 = 160;
 /// in its queue.
 pub(crate) const START_COPIES: u64 = 3;
 
+/// The most that a row leaves unused in the pages of a checkpoint, in bytes: a row of over half a page has one to itself.
+const UNUSED_BYTES_MAX: u64 = 2_100;
+
+/// Returns the most disk space that a number of rows leave unused in their pages, if their texts have `bytes` in total.
+pub(crate) fn unused_bytes(rows: u64, bytes: u64) -> u64 {
+    (bytes + bytes / 4).min(rows * UNUSED_BYTES_MAX)
+}
+
 /// What an operation needs beyond what is reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Demand {
@@ -199,7 +207,9 @@ pub struct ShardUsage {
     pub waiting_bytes: u64,
     /// What the live tasks have reserved for results beyond [`RESERVED_RESULT_BYTES`], in bytes.
     pub result_bytes: u64,
-    /// By how much their results will exceed that if they are like the recent ones of their queues, in bytes.
+    /// What their records can leave unused in the pages of the checkpoint, in bytes.
+    pub unused_bytes: u64,
+    /// By how much their results will exceed both if they are like the recent ones of their queues, in bytes.
     pub expected_bytes: u64,
     /// The size of the new rows that the checkpoint lacks, in bytes.
     pub unsaved_bytes: u64,
@@ -216,7 +226,7 @@ impl ShardUsage {
     pub fn reserve(&self) -> Footprint {
         let (tasks, to_start) = (self.live_tasks + self.waiting_tasks, self.waiting_tasks * 2 * TASK_BYTES);
         let to_retry = (tasks - self.paged_tasks - self.retried_tasks) * RESERVED_MEMORY_BYTES;
-        let to_end = tasks * RESERVED_DISK_BYTES + self.result_bytes;
+        let to_end = tasks * RESERVED_DISK_BYTES + self.result_bytes + self.unused_bytes;
         Footprint {
             memory: to_retry + self.due_bytes + to_start + self.waiting_bytes,
             disk: to_end + to_start + self.unstarted_bytes * START_COPIES + self.unsaved_bytes,

@@ -116,7 +116,28 @@ fn recent_results_predict_those_of_a_backlog() {
         shard.apply(&lease(&grant).end(End::complete(&[b'1'; 4_256], "")));
     }
     let usage = shard.usage();
-    assert!(usage.result_bytes == 0 && (380_000..=400_000).contains(&usage.expected_bytes), "{usage:?}");
+    // A hundred results of 4,000 further bytes, each with half a page that it can leave unused.
+    assert!(usage.result_bytes == 0 && (585_000..=610_000).contains(&usage.expected_bytes), "{usage:?}");
+}
+
+/// Goal: the reserve covers the pages that records take in SQLite, whether results or labels make them large.
+#[test]
+fn a_task_reserves_whole_pages() {
+    let pages = |row: u64| match row {
+        ..=4_061 => 4_096 / (4_088 / row),
+        _ => (row - 489) / 4_092 * 4_096 + 4_096 / (4_088 / (489 + (row - 489) % 4_092)).max(1),
+    };
+    for (payload, label) in (300..16_000).step_by(97).flat_map(|payload| [0, 900, 1_900].map(|label| (payload, label)))
+    {
+        let mut shard = adopted();
+        let options =
+            TaskMetadata { labels: [("a".into(), "x".repeat(label).into())].into(), ..TaskMetadata::default() };
+        shard.apply(&Op::Create(Create { options: options.stored(), ..mail(&vec![b'1'; payload]) }));
+        shard.restart();
+        // The record takes the place of the live row, which has the label too.
+        let (reserve, row) = (shard.usage().reserve().disk, 100 + (payload + label) as u64);
+        assert!(reserve + 100 + label as u64 >= pages(row), "{payload}, {label}: {reserve}");
+    }
 }
 
 /// Goal: each limit refuses a successor at twice its size, and a small limit of tasks only after many more.

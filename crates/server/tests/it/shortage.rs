@@ -114,6 +114,34 @@ async fn failing_workers_continue_while_memory_is_full() {
     server.stop().await;
 }
 
+/// Goal: while memory is full, a tenant whose leases take much of it claims nothing until some have ended.
+#[tokio::test]
+async fn leases_that_fill_the_memory_stop_only_the_claims_of_their_tenant() {
+    let server = Running::open().await;
+    let (client, other) = (server.client(), server.client().header("Codeq-Tenant", "acme"));
+    create_tasks(&other, 1, 1).await;
+    let mut leased = Vec::new();
+    for _ in 0..10 {
+        client
+            .post("/tasks/batch", json!({"tasks": vec![json!({"command": "mail", "payload": 1}); 100]}))
+            .await
+            .expect(200);
+        let claim = json!({"command": "mail", "count": 100, "leaseSeconds": 600});
+        leased.push(client.post("/tasks/claim/batch", claim).await.expect(200));
+    }
+    server.node().set_memory(750 << 10, 1_000 << 10);
+    let offer = async || client.post("/tasks/claim", json!({"commands": ["mail"]})).await;
+    let problem = until("claims are refused", offer, |answer| answer.status != 204).await.problem(507, "no_space");
+    assert!(text(&problem, "detail").contains("the leases of this tenant"), "{problem}");
+    claim(&other).await;
+    for task in leased[..2].iter().flat_map(|claimed| claimed["tasks"].as_array().unwrap()) {
+        let path = format!("/tasks/{}/result", text(task, "id"));
+        client.post(&path, json!({"status": "COMPLETED", "result": {}})).await.expect(200);
+    }
+    until("claims are served", offer, |answer| answer.status == 204).await;
+    server.stop().await;
+}
+
 /// Goal: the retries of many tasks stay within their reserves while memory is full, and only then.
 #[tokio::test]
 async fn retries_of_many_tasks_keep_little_while_memory_is_full() {

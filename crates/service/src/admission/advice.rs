@@ -48,6 +48,9 @@ pub(super) fn remedy(kind: Kind) -> (&'static str, &'static str) {
 pub(super) const OF_OTHERS: &str =
     "this tenant uses little of it, so retry later; the operator sees the cause with `codeq usage --tenant '*'`";
 
+pub(super) const OF_LEASES: &str = "the leases of this tenant use much of it; it gets further tasks when its workers \
+                                    have reported some, or their leases have expired. `codeq worker list` shows them";
+
 pub(super) const OF_NODE: &str = "requests in progress and caches use it; retry, or raise the budget";
 
 pub(super) const OF_OTHER_FILES: &str = "other files use most of it; delete some, or enlarge the disk";

@@ -8,8 +8,10 @@ mod advice;
 mod order;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
-use api::{Code, Problem};
+use api::{ApiResult, Code, Problem};
 use cluster::{Handle, Overdraft};
 use parking_lot::Mutex;
 use queue::QueueMachine;
@@ -33,6 +35,9 @@ const DRAIN_BYTES_PER_TASK: u64 = 512;
 const DRAIN_PART: u64 = 6;
 const DRAIN_BYTES_MAX: u64 = 64 << 20;
 
+/// While memory is full, a tenant gets no further leases if those that it has keep 1/`LEASES_PART` of the budget.
+const LEASES_PART: u64 = 32;
+
 /// Compares demands with the memory and the disks of the members.
 #[derive(Clone)]
 pub struct Admission {
@@ -40,6 +45,7 @@ pub struct Admission {
     shares: Arc<Mutex<Arc<Shares>>>,
     /// The growth that this node has admitted to full disks since the last reading of the usage, and before it.
     recent_growth: Arc<Mutex<[u64; 2]>>,
+    drain_bytes: Arc<AtomicU64>,
 }
 
 /// The last account, with its sum and with the maximum of any tenant.
@@ -105,7 +111,7 @@ impl Scarcity {
 
 impl Admission {
     pub(crate) fn new(node: Handle<QueueMachine>) -> Admission {
-        Admission { node, shares: Arc::default(), recent_growth: Arc::default() }
+        Admission { node, shares: Arc::default(), recent_growth: Arc::default(), drain_bytes: Arc::default() }
     }
 
     /// Makes the node reserve what the tasks of its shards will need.
@@ -113,11 +119,17 @@ impl Admission {
         let Footprint { memory, disk } = usage.iter().map(ShardUsage::reserve).sum();
         let staying_tasks: u64 = usage.iter().map(|shard| shard.staying_tasks).sum();
         let drain_max = (self.node.memory_budget().unwrap_or(0) / DRAIN_PART).min(DRAIN_BYTES_MAX);
-        self.node.reserve(memory + (staying_tasks * DRAIN_BYTES_PER_TASK).min(drain_max), disk);
+        self.drain_bytes.store((staying_tasks * DRAIN_BYTES_PER_TASK).min(drain_max), Relaxed);
+        self.node.reserve(memory + self.drain_bytes(), disk);
         self.node.set_unsaved_bytes(usage.iter().map(|shard| shard.unsaved_bytes).sum());
         self.node.expect_disk_use(usage.iter().map(|shard| shard.expected_bytes).sum());
         let mut growth = self.recent_growth.lock();
         *growth = [0, growth[0]];
+    }
+
+    /// Returns the memory that the node reserves for workers that drain its backlogs, in bytes.
+    pub(crate) fn drain_bytes(&self) -> u64 {
+        self.drain_bytes.load(Relaxed)
     }
 
     /// Replaces the account by which tenants are refused.
@@ -172,6 +184,19 @@ impl Admission {
             self.recent_growth.lock()[0] += demand.growth_bytes();
         }
         refusal
+    }
+
+    /// Checks that a tenant may claim tasks. Other shortages refuse no claim, because workers end them.
+    pub(crate) fn check_claim(&self, tenant: &str) -> ApiResult<()> {
+        if self.node.memory_overdraft().is_none() {
+            return Ok(());
+        }
+        let bytes = self.account().tenants.get(tenant).map_or(0, |own| own.lease_bytes);
+        if self.node.memory_budget().is_none_or(|budget| bytes < budget / LEASES_PART) {
+            return Ok(());
+        }
+        let detail = format!("{}: {}", self.cause(Shortage::Memory), advice::OF_LEASES);
+        Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(1_000)))
     }
 
     /// Says what is full.

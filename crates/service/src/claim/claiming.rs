@@ -133,7 +133,7 @@ impl Claiming {
     /// Claims tasks, beyond the first one at most `bytes_max` bytes. If none is ready, waits up to `wait` for one.
     ///
     /// # Errors
-    /// A shard is not available, too many requests wait, claims are slowed, or the process is drained.
+    /// A shard is not available, too many requests wait, the tenant has too many leases, or the process is drained.
     pub async fn claim(
         &self,
         claimant: Claimant<'_>,
@@ -147,6 +147,7 @@ impl Claiming {
         let process = Process { tenant, name, instance };
         self.workers.on_claim(process, agent, profile, &claim.commands);
         self.check_not_drained(claimant)?;
+        self.shards.admission().check_claim(tenant)?;
         // Only a small budget of memory makes the size of the tasks matter.
         let Limits { payload_bytes_max, pending_body_bytes_max, .. } = self.limits;
         let can_exceed = usize::from(claim.count) * payload_bytes_max > pending_body_bytes_max;
@@ -215,6 +216,9 @@ impl Claiming {
         let mut pause = PAUSE_MIN;
         let mut leader_lost_at = None;
         loop {
+            while self.shards.admission().check_claim(tenant).is_err() {
+                tokio::time::sleep(PAUSE_MAX).await;
+            }
             match self.wait_for_stream(|| self.divide(claimant, &claim, Some(bytes_max))).await {
                 // The time of the claim is over.
                 Ok((_, grants)) if grants.is_empty() => {

@@ -7,6 +7,7 @@ use crate::state::queue::Queue;
 use crate::state::task::{Slot, Stage, Task};
 use crate::state::window::{Order, Position, Sequence, position_of};
 use crate::task::store::TaskStore;
+use crate::types::edition::Edition;
 
 /// Number of tasks that a sweep examines in a turn. It exceeds the rows that a turn can fetch and save.
 const SWEPT_PER_TURN: usize = 4_096;
@@ -73,8 +74,19 @@ impl TaskStore {
 
     /// Returns whether the tasks that could be paged out exceed their limit.
     pub(in crate::task) fn is_crowded(&self) -> bool {
-        let bytes_max = self.paging.bytes_max / if self.is_conserving { CONSERVING_PART } else { 1 };
-        self.paging_head.is_some() && self.resident_bytes().saturating_sub(self.paging.kept_bytes) > bytes_max
+        self.paging_head.is_some() && self.resident_bytes().saturating_sub(self.paging.kept_bytes) > self.limit()
+    }
+
+    /// Returns the memory for tasks that could be paged out, in bytes. Leased tasks have as much again.
+    fn limit(&self) -> u64 {
+        self.paging.bytes_max / if self.is_conserving { CONSERVING_PART } else { 1 }
+    }
+
+    /// Counts a leased task among those that a sweep or a start has seen. Returns whether it is one too many for memory.
+    pub(in crate::task) fn is_surplus_lease(&self, task: &Task, seen_bytes: &mut u64, bytes_max: u64) -> bool {
+        *seen_bytes += weight(task);
+        // Under the earlier rules, the due phase takes leases that the entry was not prepared for.
+        *seen_bytes > bytes_max && self.edition >= Edition::V6
     }
 
     /// Lowers the allowance for the tasks that the last sweep had to keep: others may have replaced them since.
@@ -123,6 +135,7 @@ impl TaskStore {
         let task = self.tasks.get(slot);
         let stays = match position_of(task) {
             _ if self.is_pinned_by_keys(task) => true,
+            None if task.lease().is_some() => !self.is_surplus_lease(task, &mut sweep.leased_bytes, self.limit()),
             None => !matches!(task.stage, Stage::Held),
             Some((sequence, position)) if self.is_behind_head(sequence, position, sweep) => false,
             // A later sweep must shorten a head that is long only for the next entry.
@@ -175,8 +188,9 @@ impl TaskStore {
         let is_being_saved = self.saves.frozen.is_some() && task.saving.save == self.saves.number;
         let now = self.paging.horizon.unwrap_or_default().max(self.clocks.schedule);
         let is_named = self.paging.named.contains_key(&task.key) || self.paging.needed.contains_key(&task.key);
-        let is_needed = is_named || task.has_expired(now);
-        task.saving.mark == DirtyMark::Clean && !is_being_saved && !is_needed
+        let is_due =
+            if task.lease().is_some() { self.paging.due_leases.contains(&task.key) } else { task.has_expired(now) };
+        task.saving.mark == DirtyMark::Clean && !is_being_saved && !is_named && !is_due
     }
 
     pub(in crate::task) fn evict(&mut self, slot: Slot) {
@@ -184,7 +198,7 @@ impl TaskStore {
             self.leave_sequence(slot, sequence, position);
         }
         let task = self.tasks.slab.remove(slot);
-        if let Some(time) = task.expires_at() {
+        if let Some(time) = task.expires_at().filter(|_| task.lease().is_none()) {
             self.tasks.due.end_expiry(time, task.key);
             self.paging.expiry_frontier = self.paging.expiry_frontier.into_iter().chain([(time.0, task.key - 1)]).min();
         }

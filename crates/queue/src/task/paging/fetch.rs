@@ -25,8 +25,8 @@ pub(super) const BYTES_MAX: usize = 4 << 20;
 /// What a fetch reads.
 pub(crate) struct Request {
     pub(super) tasks: Vec<(TaskId, Scope)>,
-    /// Held tasks that are paged out.
-    pub(super) held: Vec<u64>,
+    /// Leased and held tasks that are paged out, so their rows must exist.
+    pub(super) known: Vec<u64>,
     /// The slices with tasks that can be redriven, the newest first.
     pub(super) slices: Vec<RecordPlace>,
     pub(super) walks: Vec<Walk>,
@@ -75,9 +75,9 @@ impl Request {
             }
         }
         let named = found.live.len();
-        for key in self.held {
+        for key in self.known {
             if found.has_room() {
-                found.damage = found.read_held(rows, key).err().or(found.damage.take());
+                found.damage = found.read_known(rows, key).err().or(found.damage.take());
             }
         }
         for walk in self.walks {
@@ -112,7 +112,7 @@ impl Found {
         Ok(())
     }
 
-    fn read_held(&mut self, rows: &mut dyn RowLookup, key: u64) -> Result<(), Unreadable> {
+    fn read_known(&mut self, rows: &mut dyn RowLookup, key: u64) -> Result<(), Unreadable> {
         let row = rows.get(LIVE, 0, key as i64)?.ok_or_else(|| Unreadable(format!("table live lacks row {key}")))?;
         self.add_live(key, row).map_err(|Malformed| invalid_row(LIVE, key))
     }

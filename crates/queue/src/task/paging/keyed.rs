@@ -1,7 +1,7 @@
 //! Which tasks with keys can leave memory, and what stays of them.
 
 use crate::state::packed::Field;
-use crate::state::paging::{HELD_BYTES, LINE_BYTES, RESIDENT_BYTES};
+use crate::state::queue::Queue;
 use crate::state::task::{Stage, Task};
 use crate::task::store::TaskStore;
 use crate::types::edition::Edition;
@@ -13,9 +13,9 @@ impl TaskStore {
     /// Returns whether its keys keep a task in memory.
     pub(in crate::task) fn is_pinned_by_keys(&self, task: &Task) -> bool {
         let can_leave = || match task.stage {
-            Stage::Ready { .. } | Stage::Leased(_) => false,
+            Stage::Ready { .. } => false,
             _ if self.has_turn(task) => false,
-            Stage::Delayed(_) => true,
+            Stage::Delayed(_) | Stage::Leased(_) => true,
             Stage::Held => {
                 self.tasks.queue(task.queue).ready() > self.usual_head(task.queue) && !self.is_at_front(task)
             }
@@ -34,12 +34,12 @@ impl TaskStore {
         }
         // With both keys, a task stays only at the front of its turn, or with the turn.
         let (kind, name) = match (task.text(Field::OrderingKey), task.text(Field::FairnessKey)) {
-            (Some(name), _) => ("\0turn\0", name),
-            (None, Some(name)) => ("\0lane\0", name),
+            _ if task.lease().is_some() => return,
+            (Some(name), _) => ("turn", name),
+            (None, Some(name)) => ("lane", name),
             (None, None) => return,
         };
-        let (queue, delayed) = (self.tasks.queue(task.queue), &mut self.paging.delayed_keyed);
-        let key = [&*queue.tenant, "\0", &queue.command, kind, name];
+        let (delayed, key) = (&mut self.keyed(task.queue).paged_delayed, [kind, name]);
         let rank = if leaves { delayed.by_key.add(&key) } else { delayed.by_key.remove(&key) };
         change(&mut delayed.tasks);
         if rank <= STAYING_PER_KEY {
@@ -47,10 +47,8 @@ impl TaskStore {
         }
     }
 
-    /// Returns the memory that delayed tasks with keys which are paged out will take when due, in bytes.
+    /// Returns the sum of [`Queue::due_bytes`].
     pub(crate) fn memory_of_due_keys(&self) -> u64 {
-        let (paged, delayed) = (self.tasks.paged, &self.paging.delayed_keyed);
-        let task = RESIDENT_BYTES + paged.extras / paged.tasks.max(1) + LINE_BYTES;
-        delayed.tasks * HELD_BYTES + delayed.staying * task
+        self.paging.queues.iter().filter_map(|queue| self.tasks.queues.get(*queue)).map(Queue::due_bytes).sum()
     }
 }

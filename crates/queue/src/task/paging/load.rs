@@ -16,7 +16,8 @@ impl TaskStore {
     pub(crate) fn wants_to_page(&self) -> bool {
         let paging = &self.paging;
         let wants_tasks = !(paging.named.is_empty() && paging.needed.is_empty() && paging.ahead.is_empty());
-        let has_needs = wants_tasks || !paging.short.is_empty() || paging.wants_expiries;
+        let has_due = paging.wants_expiries || !paging.due_leases.is_empty();
+        let has_needs = wants_tasks || has_due || !paging.short.is_empty();
         !paging.is_fetching && (has_needs || self.wants_to_evict())
     }
 
@@ -31,8 +32,8 @@ impl TaskStore {
 
         let unknown = self.paging.named.iter().filter(|(key, scope)| !self.knows(**key, **scope));
         let tasks: Vec<_> = unknown.map(|(key, scope)| (self.id(*key), *scope)).take(ROWS_MAX).collect();
-        let (held, walks) = (self.next_held(), self.next_walks());
-        if tasks.is_empty() && held.is_empty() && walks.is_empty() {
+        let (known, walks) = (self.next_known(), self.next_walks());
+        if tasks.is_empty() && known.is_empty() && walks.is_empty() {
             self.paging.on_fetched();
             return None;
         }
@@ -40,15 +41,15 @@ impl TaskStore {
         let slices = self.ended.slices.iter().rev().filter(|slice| slice.table != COMPLETED);
         Some(Request {
             tasks,
-            held,
+            known,
             slices: slices.map(|slice| RecordPlace { table: slice.table, slice: slice.number }).collect(),
             walks,
             payload_bytes: self.cache.bytes_max.saturating_sub(self.cache.bytes).min(BYTES_MAX as u64) as usize,
         })
     }
 
-    /// Returns the held tasks to fetch: those that the waiting entry lacks, and then others.
-    fn next_held(&mut self) -> Vec<u64> {
+    /// Returns the leased and the held tasks to fetch: those that the waiting entry lacks, and then others.
+    fn next_known(&mut self) -> Vec<u64> {
         let is_paged = |(key, queue): &(u64, u32)| {
             let keyed = self.tasks.queues.get(*queue).and_then(|queue| queue.keyed.as_ref());
             self.tasks.find(*key).is_none() && keyed.is_some_and(|keyed| keyed.held_keys.contains(*key))
@@ -56,7 +57,8 @@ impl TaskStore {
         let needed = self.paging.needed.iter().map(|(key, queue)| (*key, *queue));
         let ahead = std::iter::from_fn(|| self.paging.ahead.pop_first());
         let ahead = ahead.filter(|(key, _)| !self.paging.needed.contains_key(key));
-        needed.chain(ahead).filter(is_paged).map(|(key, _)| key).take(ROWS_MAX).collect()
+        let leased = self.paging.due_leases.iter().copied().filter(|key| self.tasks.find(*key).is_none());
+        leased.chain(needed.chain(ahead).filter(is_paged).map(|(key, _)| key)).take(ROWS_MAX).collect()
     }
 
     /// Returns a walk for each head that is still short, the shortest first, and one for expired tasks.
@@ -112,6 +114,7 @@ impl TaskStore {
             Some((sequence, position)) => {
                 self.window(sequence).is_some_and(|own| own.paged > 0 && own.frontier < position)
             }
+            None if task.lease().is_some() => self.tasks.due.has_lease_of(&task),
             None => {
                 matches!(task.stage, Stage::Held)
                     && self.tasks.queue(task.queue).keyed.as_ref()?.held_keys.contains(task.key)

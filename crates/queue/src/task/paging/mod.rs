@@ -11,8 +11,10 @@
 //!
 //! A *held* task is ready, but waits behind another task with its ordering or fairness key ([`super::keys`]). It is in
 //! no sequence, but in the *line* of that key. A line keeps the ids of all its tasks, and the tasks at its front
-//! (`lines`). Some tasks are *pinned*, so they stay in memory wherever they are: leased tasks, tasks with such a key in
-//! a ready list, and the task that has the turn of an ordering key.
+//! (`lines`). Some tasks are *pinned*, so they stay in memory wherever they are: tasks with such a key in a ready list,
+//! and the task that has the turn of an ordering key.
+//!
+//! Leased tasks have a limit of their own. Of those beyond it, memory keeps the deadlines and the holders.
 //!
 //! Idempotency keys are paged in the same way (`bindings`).
 //!

@@ -26,6 +26,39 @@ fn a_flood_leaves_memory_and_keeps_its_order() {
     assert_eq!(claimed(&mut member, 400), Ok(flood[2..].to_vec()));
 }
 
+/// Goal: a worker that never reports fills no memory, also at a start. Its leases still end by a request or by time.
+#[test]
+fn leased_tasks_leave_memory() {
+    for task in [mail(), fair("flood")] {
+        let mut member = adopted();
+        let ids = create(&mut member, &task, 300);
+        assert_eq!(claimed(&mut member, 300), Ok(ids.clone()));
+        assert_eq!(save_and_evict(&mut member), 300);
+        member.restart();
+        assert!(member.usage().paged_tasks > 260);
+
+        assert!(matches!(run(&mut member, &[cancel(ids[299])]).as_deref(), Ok([Outcome::Cancelled(_)])));
+        for _ in 0..2 {
+            member.shard.advance(Millis(3_600_000));
+            run(&mut member, &[]).unwrap();
+        }
+        assert_eq!(claimed(&mut member, 300).map(|ids| ids.len()), Ok(299));
+    }
+}
+
+#[test]
+fn a_leased_task_without_its_row_is_damage() {
+    let mut member = adopted();
+    let ids = create(&mut member, &mail(), 5);
+    claimed(&mut member, 5).unwrap();
+    save_and_evict(&mut member);
+    let mut changes = Changes::default();
+    changes.delete(LIVE, 0, ids[3].key.0 as i64);
+    member.shard.store.apply(&changes).unwrap();
+    member.shard.advance(Millis(3_600_000));
+    assert_eq!(run(&mut member, &[]), Err(Unreadable(format!("table live lacks row {}", ids[3].key.0))));
+}
+
 #[test]
 fn the_tasks_of_an_ordering_key_leave_memory() {
     let mut member = adopted();
@@ -71,6 +104,7 @@ fn delayed_tasks_reserve_memory_for_each_key() {
         }
         assert_eq!(save_and_evict(&mut member), 98);
         let reserved = member.usage().due_bytes;
+        assert!(member.shard.account().tenants["acme"].total.memory > reserved, "the reserve has an owner");
         member.restart();
         assert!(member.usage().due_bytes >= reserved);
         member.shard.advance(Millis(60_000));
