@@ -481,6 +481,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// Stops the node: waiting claims end, accepted requests finish, and the node writes a last checkpoint.
     pub fn stop(&self) {
+        self.state.health.is_stopping.store(true, Ordering::Relaxed);
         self.state.inbox.control(Control::Stop);
     }
 }

@@ -9,7 +9,7 @@ use base::{Index, Term};
 /// does next.
 #[derive(Debug)]
 pub enum StorageError {
-    /// The operating system refused a read, write or sync. The node stops and does not retry.
+    /// The operating system refused a read, write or sync. The node stops, unless the disk [is full](Self::is_full).
     Failed {
         /// The action that failed: a verb that the file's name follows.
         doing: &'static str,
@@ -67,6 +67,13 @@ pub enum StorageError {
 }
 
 impl StorageError {
+    /// Returns whether a write has found no free space. It can be repeated, which a failed sync cannot.
+    pub fn is_full(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        matches!(self, StorageError::Failed { doing, cause, .. }
+            if matches!(cause.kind(), StorageFull | QuotaExceeded) && !doing.starts_with("sync"))
+    }
+
     pub(crate) fn failed(doing: &'static str, file: &str, cause: io::Error) -> StorageError {
         StorageError::Failed { doing, file: file.into(), cause }
     }

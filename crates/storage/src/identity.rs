@@ -6,7 +6,7 @@
 //! the lines above.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{Read, Seek, Write};
+use std::io::{Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,7 @@ use base::{Incarnation, ScheduleTime};
 
 use crate::StorageError;
 use crate::disk::{Disk, RealDisk};
+use crate::space::{release, space};
 use crate::wal::ExtentFile;
 
 pub(crate) const IDENTITY: &str = "identity";
@@ -26,6 +27,9 @@ pub(crate) const LOCK: &str = "lock";
 pub(crate) const RECOVERING: &str = "recovering";
 pub(crate) const LOG: &str = "wal";
 const FORMAT: u64 = 1;
+
+/// With less free space, a start takes the reserved space for its small files, in bytes.
+const START_BYTES: u64 = 256 << 10;
 
 /// The identity of a data directory. All fields are fixed when the directory is created, except the cluster, which is
 /// set once, when the node joins one.
@@ -117,11 +121,12 @@ impl DataDir {
             }
             Err(TryLockError::Error(cause)) => return Err(StorageError::failed("lock", &lock_shown, cause)),
         }
-        let written = lock
-            .set_len(0)
-            .and_then(|()| lock.rewind())
-            .and_then(|()| writeln!(lock, "{}", std::process::id()))
-            .and_then(|()| lock.flush());
+        if space(path).is_ok_and(|space| space.free < START_BYTES) {
+            release(path)?;
+        }
+        // The file keeps its block, which a full disk would not give it again.
+        let id = format!("{}\n", std::process::id());
+        let written = lock.write_all(id.as_bytes()).and_then(|()| lock.set_len(id.len() as u64));
         written.map_err(|cause| StorageError::failed("write", &lock_shown, cause))?;
         let directory = DataDir { path: path.into(), _lock: lock };
         directory.sync_names().map_err(|cause| StorageError::failed("sync", &shown, cause))?;

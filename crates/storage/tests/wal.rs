@@ -63,6 +63,28 @@ fn what_was_synced_reads_back_with_its_hard_state() {
     assert_eq!(recovered.torn_bytes, 0);
 }
 
+/// Goal: records for which a full disk has no segment stay with the log, which leaves no part of a file behind.
+#[test]
+fn a_write_that_finds_the_disk_full_can_be_repeated() {
+    let disk = SimDisk::default();
+    let (mut wal, _) = open(&disk, SMALL);
+    disk.state().is_full = true;
+    for index in 2..5 {
+        wal.append(ShardId(0), entry(index, &[7; 6_000]));
+        assert_eq!(wal.flush(true).is_err_and(|error| error.is_full()), index == 4);
+    }
+    assert!(wal.spare_job().expect("the segment is half full").run().is_err_and(|error| error.is_full()));
+    assert_eq!(disk.list().expect("it is listed"), [FIRST]);
+    disk.state().is_full = false;
+    wal.append(ShardId(0), entry(5, &[7; 6_000]));
+    wal.flush(true).expect("it is written");
+    let spare = wal.spare_job().expect("a failed job is repeated with the next segment").run();
+    wal.add_spare(spare.expect("the disk has space"));
+    wal.conserve(true).expect("the spare file is removed");
+    assert_eq!(disk.list().expect("it is listed").len(), 2);
+    assert_eq!(indexes(&open(&disk, SMALL).1, 0), [2, 3, 4, 5]);
+}
+
 #[test]
 fn an_entry_written_again_replaces_what_stood_there_and_behind() {
     let disk = SimDisk::default();

@@ -99,6 +99,8 @@ impl Reclaimer {
                  that transaction",
                 log_bytes >> 20
             ),
+            // The next step tries again.
+            Err(error) if error.is_full() => {}
             Err(error) if damage.note(&error) => {}
             Err(error) => return Err(error),
         }

@@ -17,9 +17,11 @@ use storage::checkpoint::Checkpoint;
 
 use crate::backup::staging;
 use crate::checkpoints::damage::Damage;
-use crate::checkpoints::readers::{readers, retry_while_locked};
+use crate::checkpoints::readers::readers;
 use crate::checkpoints::reclaiming::Reclaimer;
+use crate::checkpoints::transaction::Transaction;
 use crate::driver::inbox::{Control, Inbox, Saved};
+use crate::health::full_disk::FullDisk;
 
 /// The queues of jobs from the loop.
 pub(crate) struct CheckpointJobs {
@@ -36,15 +38,16 @@ impl CheckpointJobs {
         inbox: &Arc<Inbox<S>>,
         damage: &Arc<Damage>,
         reclaimer: &Reclaimer,
+        disk: &FullDisk,
     ) -> std::io::Result<(CheckpointJobs, Vec<JoinHandle<()>>)> {
         let (mut queues, mut handles) = (Vec::new(), Vec::new());
         for checkpoints in threads.split(checkpoints) {
             let (sender, receiver) = channel();
             let waiting = Arc::new(AtomicUsize::new(0));
             queues.push((sender, waiting.clone()));
-            let (inbox, damage, reclaimer) = (inbox.clone(), damage.clone(), reclaimer.clone());
+            let (inbox, damage, reclaimer, disk) = (inbox.clone(), damage.clone(), reclaimer.clone(), disk.clone());
             handles.push(std::thread::Builder::new().name("codeq-checkpoint".into()).spawn(move || {
-                if let Err(failure) = run(checkpoints, &receiver, &waiting, &inbox, &damage, reclaimer) {
+                if let Err(failure) = run(checkpoints, &receiver, &waiting, &inbox, &damage, reclaimer, &disk) {
                     inbox.control(Control::Failed(failure));
                 }
             })?);
@@ -80,8 +83,10 @@ fn run<S: StateMachine>(
     inbox: &Inbox<S>,
     damage: &Damage,
     mut reclaimer: Reclaimer,
+    disk: &FullDisk,
 ) -> Result<(), StorageError> {
     let mut spent = Duration::ZERO;
+    let mut transactions = BTreeMap::<ShardId, Transaction>::new();
     loop {
         let job = match jobs.recv_timeout(reclaimer.pause()) {
             Ok(job) => job,
@@ -96,7 +101,7 @@ fn run<S: StateMachine>(
         match job {
             Job::Write(shard, changes) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
-                retry_while_locked(|| checkpoint.write(&changes))?;
+                transactions.entry(shard).or_default().write(&mut **checkpoint, changes, disk)?;
                 if let Some(found) = checkpoint.take_damage() {
                     damage.note(&found);
                 }
@@ -106,7 +111,8 @@ fn run<S: StateMachine>(
             }
             Job::Commit(shard, meta) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
-                retry_while_locked(|| checkpoint.commit(&meta))?;
+                let transaction = transactions.remove(&shard).unwrap_or_default();
+                transaction.end(&mut **checkpoint, disk, |checkpoint| checkpoint.commit(&meta))?;
                 let took = std::mem::take(&mut spent) + start.elapsed();
                 inbox.control(Control::Saved(Saved { shard, index: meta.index, took }));
                 // Under load the thread may never be idle between two transactions.
@@ -114,7 +120,8 @@ fn run<S: StateMachine>(
             }
             Job::Show(shard, meta) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
-                retry_while_locked(|| checkpoint.show(&meta))?;
+                let transaction = transactions.remove(&shard).unwrap_or_default();
+                transaction.end(&mut **checkpoint, disk, |checkpoint| checkpoint.show(&meta))?;
                 let took = std::mem::take(&mut spent) + start.elapsed();
                 inbox.control(Control::Saved(Saved { shard, index: meta.index, took }));
             }
@@ -123,19 +130,25 @@ fn run<S: StateMachine>(
                 let machine = Box::new(transfer::load(info, &mut staged)?);
                 let shard = info.shard;
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
+                transactions.remove(&shard);
                 damage.keep_aside(shard);
                 checkpoint.install(*staged)?;
                 inbox.control(Control::Installed(shard, machine, readers(&**checkpoint)?));
             }
             Job::Restore(path, swap) => {
                 let checkpoint = checkpoints.get_mut(&swap.shard).expect("every shard has a checkpoint");
+                transactions.remove(&swap.shard);
                 damage.keep_aside(swap.shard);
                 let (machine, members) = staging::install::<S>(&mut **checkpoint, &path, &swap)?;
                 let readers = readers(&**checkpoint)?;
                 inbox.control(Control::Restored(swap.shard, Box::new(machine), Box::new(members), readers));
             }
             Job::Drop(_, garbage) => drop(garbage),
-            Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job()?)),
+            Job::MakeSpare(job) => match job() {
+                // The log makes a smaller segment itself.
+                Err(error) if error.is_full() => {}
+                spare => inbox.control(NodeControl::Spare(spare?)),
+            },
         }
     }
 }

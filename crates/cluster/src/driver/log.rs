@@ -11,6 +11,7 @@ use storage::StorageError;
 use storage::disk::Disk;
 
 use crate::driver::inbox::{Control, Inbox};
+use crate::health::full_disk::FullDisk;
 
 /// Time without a job after which the log records how far it is synced. Under load, the next write does that.
 const SETTLE_AFTER: Duration = Duration::from_millis(1);
@@ -23,10 +24,11 @@ const SETTLE_AFTER: Duration = Duration::from_millis(1);
 pub(crate) fn start<S: StateMachine, D: Disk>(
     writer: LogWriter<D>,
     inbox: Arc<Inbox<S>>,
+    disk: FullDisk,
 ) -> std::io::Result<(Sender<LogJob>, JoinHandle<()>)> {
     let (sender, jobs) = channel();
     let thread = std::thread::Builder::new().name("codeq-log".into()).spawn(move || {
-        if let Err(failure) = run(writer, &jobs, &inbox) {
+        if let Err(failure) = run(writer, &jobs, &inbox, &disk) {
             inbox.control(Control::Failed(failure));
         }
     })?;
@@ -37,18 +39,21 @@ fn run<S: StateMachine, D: Disk>(
     mut writer: LogWriter<D>,
     jobs: &Receiver<LogJob>,
     inbox: &Inbox<S>,
+    disk: &FullDisk,
 ) -> Result<(), StorageError> {
     loop {
         let job = match jobs.recv_timeout(SETTLE_AFTER) {
             Ok(job) => job,
             Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
-                writer.settle()?;
+                // The next record does the same, so a full disk need not be awaited.
+                writer.settle().or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })?;
                 let Ok(job) = jobs.recv() else { return Ok(()) };
                 job
             }
         };
         let begun = Instant::now();
+        writer.conserve(disk.is_critical())?;
         writer.write(job)?;
-        inbox.control(Control::Logged(writer.sync()?, begun.elapsed()));
+        inbox.control(Control::Logged(disk.retry(|| writer.sync())?, begun.elapsed()));
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
 use base::machine::StateMachine;
@@ -27,6 +28,7 @@ use crate::driver::{Driver, RestartState, Start, log, spills};
 use crate::errors::NodeError;
 use crate::events::counts::Candidacies;
 use crate::events::elections::Elections;
+use crate::health::full_disk::FullDisk;
 use crate::start::open::{StoredData, lost_log, open};
 use crate::status::Stage;
 
@@ -45,8 +47,9 @@ impl<S: StateMachine> Driver<S> {
         };
         // In memory, segments can be small: pre-zeroed segments only speed up syncs.
         let segment_bytes = if folder.is_some() { config.segment_bytes } else { config.segment_bytes.min(4 << 20) };
+        let disk = FullDisk::new(state.health.clone(), folder);
         let StoredData { wal, mut shards, checkpoints, readers, snapshots } =
-            open::<S, D>(disks, folder, &identity, founding.as_ref(), segment_bytes, progress)?;
+            open::<S, D>(disks, &disk, &identity, founding.as_ref(), segment_bytes, progress)?;
         for (shard, restored) in &shards {
             state.checkpoints.visibility.set(*shard, restored.index, state.clock.now().mono);
         }
@@ -78,9 +81,9 @@ impl<S: StateMachine> Driver<S> {
         *state.checkpoints.rows.lock() = Some(rows);
         let reclaimer = Reclaimer::new(&config, state.health.clone());
         state.counters.on_logged(&wal.stats());
-        let (log, log_thread) = log::start(LogWriter::new(wal), state.inbox.clone()).map_err(failed)?;
+        let (log, log_thread) = log::start(LogWriter::new(wal), state.inbox.clone(), disk.clone()).map_err(failed)?;
         let (background, checkpoint_threads) =
-            CheckpointJobs::start(threads, checkpoints, &state.inbox, &state.checkpoints.damage, &reclaimer)
+            CheckpointJobs::start(threads, checkpoints, &state.inbox, &state.checkpoints.damage, &reclaimer, &disk)
                 .map_err(failed)?;
         let scrub = Scrub::start(state.clone(), state.checkpoints.scrub_interval).map_err(failed)?;
         let pool = Pool::start(threads, &observe).map_err(failed)?;
@@ -144,6 +147,7 @@ impl<S: StateMachine> Driver<S> {
         let gives_up = matches!(outcome, Ok(Some(_)));
         driver.publish(if gives_up { Stage::Starting("joining another cluster".into()) } else { Stage::Stopped });
         *driver.state.checkpoints.rows.lock() = None;
+        driver.state.health.is_stopping.fetch_or(!gives_up, Ordering::Relaxed);
         let Driver {
             config, state, prepare, observe, node, background, fetches, spills, log, threads, incomplete, ..
         } = driver;

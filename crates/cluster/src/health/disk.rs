@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use base::machine::StateMachine;
 use replica::Configuration;
-use storage::space::{Space, keep, release, space, sqlite_log_bytes, used};
+use storage::space::{Space, keep, space, sqlite_log_bytes, used};
 
 use crate::config::Room;
 use crate::events::{Draft, Level};
@@ -43,8 +44,8 @@ const RESERVE_BYTES_MAX: u64 = 64 << 20;
 const RESERVE_PART: u64 = 100;
 
 /// The size of the reserved disk space, in bytes, for a node that stores `used` bytes on a disk of `total` bytes. The
-/// node releases it when the disk is almost full, because claims, results and deletions also write. The more tasks a
-/// node has, the more it must still write.
+/// node releases it when a write finds the disk full, because claims, results and deletions also write. The more tasks
+/// a node has, the more it must still write.
 fn reserve_bytes(used: u64, total: u64) -> u64 {
     // Powers of two: the file grows in a few steps.
     let wanted = used.min(RESERVE_BYTES_MAX).next_power_of_two().max(RESERVE_BYTES_MIN);
@@ -59,6 +60,11 @@ impl HealthState {
     /// Returns the free space at which the [margin](Overdraft) behind `space-low` ends, in bytes.
     pub(crate) fn floor(&self, total: u64) -> u64 {
         (total / FLOOR_PART).min(FLOOR_BYTES_MAX).min(self.low_bytes.load(Ordering::Relaxed) / 3 * 2)
+    }
+
+    /// Returns whether a thread [waits](crate::health::full_disk) for free space.
+    pub(crate) fn is_waiting_for_space(&self) -> bool {
+        Arc::strong_count(&self.waiting_writers) > 1
     }
 
     /// Returns the free space for rows. It includes the free pages of the checkpoints, while the log has room too.
@@ -197,11 +203,16 @@ pub(super) fn check_disk<S: StateMachine>(
     // A failed query is repeated at the next check.
     let Some(found) = state.health.measure_space(directory) else { return };
     state.health.low_bytes.store(limits.low.of(found.total), Ordering::Relaxed);
+    let is_full = state.health.is_waiting_for_space();
     let counted = |kind| if kind == AlarmKind::SpaceLow { state.health.unreserved(found) } else { found };
     let text = |kind: AlarmKind, room: Room| {
         let (wanted, reserved) = (room.of(found.total) >> 20, state.health.needed_disk() >> 20);
         let free = format!("{} MiB free in {}, below the limit of {wanted} MiB", found.free >> 20, directory.display());
         match kind {
+            _ if is_full => format!(
+                "the disk of {} is full, and this member waits with its writes; delete other files, or enlarge the disk",
+                directory.display()
+            ),
             AlarmKind::SpaceCritical if steps_back(state) => format!("{free}; this member accepts no new log entries"),
             AlarmKind::SpaceLow if reserved > 0 => {
                 format!("{free} plus {reserved} MiB that accepted tasks need to end")
@@ -210,23 +221,18 @@ pub(super) fn check_disk<S: StateMachine>(
         }
     };
     let alarm = |kind: AlarmKind, room: Room| {
-        let lacks = lacks(counted(kind), room, state.health.alarms.is_raised(kind));
+        let lacks = lacks(counted(kind), room, state.health.alarms.is_raised(kind)) || is_full;
         state.health.alarms.set(kind, lacks.then(|| text(kind, room)), now, &state.events);
         lacks
     };
     let is_low = alarm(AlarmKind::SpaceLow, limits.low);
     let is_critical = alarm(AlarmKind::SpaceCritical, limits.critical);
-    let kept = if is_critical {
-        release(directory)
-    } else if !is_low {
-        size.map_or(Ok(()), |used| keep(directory, reserve_bytes(used, found.total)))
-    } else {
-        Ok(())
-    };
+    let wanted = size.filter(|_| !is_low && !is_critical).map(|used| reserve_bytes(used, found.total));
+    let kept = wanted.map_or(Ok(()), |bytes| keep(directory, bytes));
     if let Err(error) = kept
         && !std::mem::replace(&mut checks.has_warned, true)
     {
-        let text = format!("cannot allocate or release the reserved disk space: {error}");
+        let text = format!("cannot allocate the reserved disk space: {error}");
         state.events.emit(Draft::new(Level::Warn, "storage.reserve", text));
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod alarms;
 mod contacts;
 pub(crate) mod disk;
 pub(crate) mod exchange;
+pub(crate) mod full_disk;
 mod fullness;
 mod members;
 pub(crate) mod memory;

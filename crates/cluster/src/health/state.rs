@@ -1,8 +1,8 @@
 //! A node's alarms and measurements, and the last health reports of the other members.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use base::{Mono, ShardId};
 use parking_lot::Mutex;
@@ -45,6 +45,10 @@ pub(crate) struct HealthState {
     pub(crate) refused_snapshot: Mutex<Option<u64>>,
     /// Other measurements of the disk at the last check.
     pub(crate) measured: Mutex<Measured>,
+    /// Each thread that waits for free space has a clone.
+    pub(super) waiting_writers: Arc<()>,
+    /// The node must stop, so they give up.
+    pub(crate) is_stopping: AtomicBool,
     /// A member may be short of disk space: new tasks must be checked.
     pub(crate) lacks_room: AtomicBool,
     /// Memory in use at the last measurement, in bytes; 0: not measured.

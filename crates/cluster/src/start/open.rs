@@ -17,6 +17,7 @@ use storage::wal::{Options, Wal};
 
 use crate::checkpoints::readers::{READERS, checkpoint_name, readers, retry_while_locked};
 use crate::errors::NodeError;
+use crate::health::full_disk::FullDisk;
 
 /// Size of the first segment of a new log, in bytes. A node with little load needs no more.
 const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
@@ -34,7 +35,7 @@ pub(crate) struct StoredData<S, D: Disk> {
 /// directory.
 pub(crate) fn open<S: StateMachine, D: Disk>(
     [disk, directory]: [D; 2],
-    folder: Option<&Path>,
+    full: &FullDisk,
     identity: &Identity,
     founding: Option<&Proposal>,
     segment_bytes: u64,
@@ -42,7 +43,9 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
 ) -> Result<StoredData<S, D>, NodeError> {
     progress("reading the log".into());
     let options = Options { first_segment_bytes: FIRST_SEGMENT_BYTES, segment_bytes };
-    let (wal, mut recovered) = Wal::open(disk, identity.log_extent(directory), options).map_err(NodeError::Storage)?;
+    let (folder, extent) = (full.directory.as_deref(), identity.log_extent(directory));
+    let (wal, mut recovered) =
+        full.retry(|| Wal::open(disk.clone(), extent.clone(), options)).map_err(NodeError::Storage)?;
     if recovered.torn_bytes > 0 {
         tracing::info!(
             event = "storage.tail_cut",
@@ -64,8 +67,11 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
         let name = checkpoint_name(folder, shard);
         let mut checkpoint: Box<dyn Checkpoint> = match &file {
             Some(file) => {
-                let opened = retry_while_locked(|| SqliteCheckpoint::open(file, S::schema()));
-                Box::new(opened.map_err(NodeError::Storage)?)
+                let attempt = || match retry_while_locked(|| SqliteCheckpoint::open(file, S::schema())) {
+                    Err(error) if error.is_full() => opened.wal.conserve(true).and(Err(error)),
+                    outcome => outcome,
+                };
+                Box::new(full.retry(attempt).map_err(NodeError::Storage)?)
             }
             None => Box::new(MemoryCheckpoint::new(S::schema())),
         };

@@ -61,7 +61,15 @@ impl<D: Disk> LogWriter<D> {
         self.wal.stats()
     }
 
-    /// Performs a job up to its sync. Call [`LogWriter::sync`] next.
+    /// See [`Wal::conserve`].
+    ///
+    /// # Errors
+    /// The disk failed. The node must stop.
+    pub fn conserve(&mut self, is_conserving: bool) -> Result<(), StorageError> {
+        self.wal.conserve(is_conserving)
+    }
+
+    /// Performs a job up to its sync. Call [`LogWriter::sync`] next, which also writes what a full disk has refused.
     ///
     /// # Errors
     /// The disk failed. The node must stop.
@@ -90,13 +98,13 @@ impl<D: Disk> LogWriter<D> {
                 Write::Restart(shard, index, term) => self.wal.restart(shard, index, term),
             }
         }
-        self.wal.flush(false)
+        self.wal.flush(false).or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
     }
 
     /// Completes the job, with a sync if it has one. Pass the result to the node.
     ///
     /// # Errors
-    /// The disk failed. The node must stop.
+    /// The disk is full, and the call can be repeated. Or it failed, and the node must stop.
     pub fn sync(&mut self) -> Result<Logged, StorageError> {
         match (self.logged.has_synced, self.probes) {
             (true, true) => self.wal.probe()?,
@@ -110,7 +118,7 @@ impl<D: Disk> LogWriter<D> {
     /// Records in the log how far it is synced. Call it when no job follows at once.
     ///
     /// # Errors
-    /// The disk failed. The node must stop.
+    /// As for [`LogWriter::sync`].
     pub fn settle(&mut self) -> Result<(), StorageError> {
         self.wal.settle()
     }

@@ -48,6 +48,15 @@ pub trait Checkpoint: Send {
     /// The disk failed. [`StorageError::Busy`] is possible only if nothing was written since the last commit.
     fn show(&mut self, meta: &Meta) -> Result<(), StorageError>;
 
+    /// Discards the changes since the last commit or show. Call it after a call has failed because the disk
+    /// [is full](StorageError::is_full). The changes can then be written again.
+    ///
+    /// # Errors
+    /// The disk failed.
+    fn roll_back(&mut self) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     /// Returns disk space that was unused for a whole `period` to the file system, in a step of some milliseconds. Does
     /// nothing between a write and its commit, or while a reader uses an older version. Call it regularly.
     ///

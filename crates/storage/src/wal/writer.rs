@@ -1,6 +1,8 @@
 //! Appends to the log. Each flush takes one write and at most one sync.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use base::{Index, ShardId, Term};
 
@@ -38,6 +40,9 @@ const GROWTH: u64 = 4;
 /// Maximum number of spare files. The log removes further ones.
 const SPARES_MAX: usize = 2;
 
+/// Size of a segment on a disk that has no space for a usual one, in bytes.
+const SMALL_SEGMENT_BYTES: u64 = 64 << 10;
+
 /// Counters since the log was opened.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WalStats {
@@ -63,14 +68,14 @@ struct Segment {
 pub struct Spare {
     name: String,
     length: u64,
+    _pending: Option<Arc<()>>,
 }
 
 /// Creates a spare file. This takes as long as writing a whole segment, so it runs on another thread than the writer.
 #[derive(Debug)]
 pub struct SpareJob<D: Disk> {
     disk: D,
-    name: String,
-    length: u64,
+    spare: Spare,
 }
 
 /// A record that is not encoded yet, because its checksum depends on its segment.
@@ -97,7 +102,12 @@ pub struct Wal<D: Disk> {
     /// No record on disk holds the current value of `synced` yet.
     mark_due: bool,
     spares: Vec<Spare>,
-    spare_pending: bool,
+    /// Each [`SpareJob`] has a clone, and then its result until the log has got it.
+    spare_pending: Arc<()>,
+    /// The sequence number of the last segment during which a job was created.
+    spare_asked_in: u64,
+    /// See [`Wal::conserve`].
+    is_conserving: bool,
     next_spare: u64,
     hard_states: BTreeMap<ShardId, HardState>,
     /// Records for the next write.
@@ -133,9 +143,9 @@ impl<D: Disk> Wal<D> {
                 file_length.map_err(|cause| StorageError::failed("open", &disk.describe(&name), cause))?;
             if !(length..=options.segment_bytes.max(length)).contains(&file_length) {
                 // An interrupted job left this file, or the size of segments has changed. It holds no records.
-                disk.remove(&name).map_err(|cause| StorageError::failed("remove", &disk.describe(&name), cause))?;
+                remove(&disk, &name)?;
             } else {
-                spares.push(Spare { name, length: file_length });
+                spares.push(Spare { name, length: file_length, _pending: None });
             }
         }
         let sequence = found.last().map_or(1, |last| last.sequence + 1);
@@ -147,7 +157,7 @@ impl<D: Disk> Wal<D> {
             next_spare += 1;
             disk.rename(&unused.name, &spare)
                 .map_err(|cause| StorageError::failed("rename", &disk.describe(&unused.name), cause))?;
-            spares.push(Spare { name: spare, length: unused.length });
+            spares.push(Spare { name: spare, length: unused.length, _pending: None });
         }
         if let Some(last) = found.last() {
             keep_tail(&disk, last)?;
@@ -155,7 +165,7 @@ impl<D: Disk> Wal<D> {
         let segments: Vec<Segment> = found.into_iter().map(Segment::from).collect();
         let spare = match take_spare(&mut spares, length) {
             Some(spare) => spare,
-            None => make_spare(&disk, &mut next_spare, length)?,
+            None => make_spare(&disk, &mut next_spare, needed..=length)?,
         };
         let (segment, file) = begin_segment(&disk, &spare, sequence, previous_end)?;
         let mut wal = Wal {
@@ -169,7 +179,9 @@ impl<D: Disk> Wal<D> {
             synced: SECTOR,
             mark_due: false,
             spares,
-            spare_pending: false,
+            spare_pending: Arc::default(),
+            spare_asked_in: 0,
+            is_conserving: false,
             next_spare,
             hard_states,
             waiting: Vec::new(),
@@ -208,23 +220,23 @@ impl<D: Disk> Wal<D> {
     /// does.
     ///
     /// # Errors
-    /// The disk failed. All later calls fail too: the state of the written bytes is unknown, so no record may follow
-    /// them.
+    /// The disk [is full](StorageError::is_full), and the records still wait. Or it failed, and all later calls fail
+    /// too: the state of the written bytes is unknown, so no record may follow them.
     pub fn flush(&mut self, sync: bool) -> Result<(), StorageError> {
         if self.failed {
             let cause = std::io::Error::other("an earlier write or sync failed; restart the node");
             return Err(StorageError::failed("write", &self.describe(), cause));
         }
-        let written = self.try_flush(sync);
+        let is_segment_full = self.end + next_sector(self.waiting_bytes) > self.segment().length;
+        let next = if is_segment_full && !self.waiting.is_empty() { Some(self.next_segment()?) } else { None };
+        let written = self.try_flush(next, sync);
         self.failed = written.is_err();
         written
     }
 
-    fn try_flush(&mut self, sync: bool) -> Result<(), StorageError> {
+    fn try_flush(&mut self, next: Option<Spare>, sync: bool) -> Result<(), StorageError> {
+        next.map_or(Ok(()), |next| self.roll(&next))?;
         if !self.waiting.is_empty() {
-            if self.end + next_sector(self.waiting_bytes) > self.segment().length {
-                self.roll()?;
-            }
             self.encode_waiting();
             self.record_end = self.end + self.buffer.len() as u64;
             self.buffer.resize(next_sector(self.buffer.len() as u64) as usize, 0);
@@ -290,21 +302,25 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Closes the last segment and begins one with room for the waiting records.
-    fn roll(&mut self) -> Result<(), StorageError> {
+    /// Returns a file with room for the hard states and the waiting records.
+    fn next_segment(&mut self) -> Result<Spare, StorageError> {
+        let needed = SECTOR + next_sector(self.waiting_bytes + self.hard_states.len() as u64 * HARD_STATE_BYTES);
+        // Segments grow only with spare files: the log waits for this one, and a larger one may be under way.
+        let length = if self.is_conserving { SMALL_SEGMENT_BYTES } else { self.options.limit(self.segment().length) };
+        match take_spare(&mut self.spares, needed) {
+            Some(spare) => Ok(spare),
+            None => make_spare(&self.disk, &mut self.next_spare, needed..=length.max(needed)),
+        }
+    }
+
+    /// Closes the last segment and begins one in `spare`.
+    fn roll(&mut self, spare: &Spare) -> Result<(), StorageError> {
         // Unsynced records must become durable before any record of the next segment.
         self.sync()?;
         let states = self.all_hard_states();
         self.waiting_bytes += states.len() as u64 * HARD_STATE_BYTES;
         self.waiting.splice(0..0, states);
-        let needed = SECTOR + next_sector(self.waiting_bytes);
-        // Segments grow only with spare files: the log waits for this one, and a larger one may be under way.
-        let length = self.options.limit(self.segment().length).max(needed);
-        let spare = match take_spare(&mut self.spares, needed) {
-            Some(spare) => spare,
-            None => make_spare(&self.disk, &mut self.next_spare, length)?,
-        };
-        let (segment, file) = begin_segment(&self.disk, &spare, self.sequence() + 1, self.record_end)?;
+        let (segment, file) = begin_segment(&self.disk, spare, self.sequence() + 1, self.record_end)?;
         self.segments.push(segment);
         self.record_extent(0)?;
         self.file = file;
@@ -378,11 +394,11 @@ impl<D: Disk> Wal<D> {
         let recycled = self.options.limit(self.segment().length)..=self.options.segment_bytes;
         for segment in self.segments.drain(..free) {
             let failed = |cause| StorageError::failed("recycle", &self.disk.describe(&segment.name), cause);
-            if self.spares.len() < SPARES_MAX && recycled.contains(&segment.length) {
+            if !self.is_conserving && self.spares.len() < SPARES_MAX && recycled.contains(&segment.length) {
                 let name = name_of(SPARE_PREFIX, self.next_spare);
                 self.next_spare += 1;
                 self.disk.rename(&segment.name, &name).map_err(failed)?;
-                self.spares.push(Spare { name, length: segment.length });
+                self.spares.push(Spare { name, length: segment.length, _pending: None });
             } else {
                 self.disk.remove(&segment.name).map_err(failed)?;
             }
@@ -392,22 +408,34 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
+    /// Sets whether the log leaves all space that it can to the checkpoints, without which it cannot shrink. It then
+    /// has no spare files, and its new segments are small.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn conserve(&mut self, is_conserving: bool) -> Result<(), StorageError> {
+        self.is_conserving = is_conserving;
+        self.spares.extract_if(.., |_| is_conserving).try_for_each(|spare| remove(&self.disk, &spare.name))
+    }
+
     /// Returns a job that creates a spare file, if the last segment is half full, there is no spare file and no job is
-    /// pending. Run the job on another thread and pass its result to [`Wal::add_spare`].
+    /// pending. Run the job on another thread and pass its result to [`Wal::add_spare`]. After a job that has failed,
+    /// the next one comes with the next segment.
     pub fn spare_job(&mut self) -> Option<SpareJob<D>> {
-        if !self.spares.is_empty() || self.spare_pending || self.end < self.segment().length / 2 {
+        let has_asked = Arc::strong_count(&self.spare_pending) > 1 || self.spare_asked_in == self.sequence();
+        if !self.spares.is_empty() || has_asked || self.is_conserving || self.end < self.segment().length / 2 {
             return None;
         }
-        self.spare_pending = true;
+        self.spare_asked_in = self.sequence();
         let name = name_of(SPARE_PREFIX, self.next_spare);
         self.next_spare += 1;
-        Some(SpareJob { disk: self.disk.clone(), name, length: self.next_length() })
+        let spare = Spare { name, length: self.next_length(), _pending: Some(self.spare_pending.clone()) };
+        Some(SpareJob { disk: self.disk.clone(), spare })
     }
 
     /// Adds the result of a [`SpareJob`].
     pub fn add_spare(&mut self, spare: Spare) {
-        self.spare_pending = false;
-        self.spares.push(spare);
+        self.spares.push(Spare { _pending: None, ..spare });
     }
 
     /// Returns the counters and the size of the log.
@@ -451,11 +479,21 @@ fn take_spare(spares: &mut Vec<Spare>, length: u64) -> Option<Spare> {
     Some(spares.remove(place))
 }
 
-/// Creates a spare file on this thread.
-fn make_spare<D: Disk>(disk: &D, next_spare: &mut u64, length: u64) -> Result<Spare, StorageError> {
-    let name = name_of(SPARE_PREFIX, *next_spare);
-    *next_spare += 1;
-    SpareJob { disk: disk.clone(), name, length }.run()
+/// Creates a spare file on this thread: of the greatest of `lengths`, or a small one if the disk is too full for that.
+fn make_spare<D: Disk>(disk: &D, next_spare: &mut u64, lengths: RangeInclusive<u64>) -> Result<Spare, StorageError> {
+    let mut make = |length| {
+        let name = name_of(SPARE_PREFIX, *next_spare);
+        *next_spare += 1;
+        SpareJob { disk: disk.clone(), spare: Spare { name, length, _pending: None } }.run()
+    };
+    match make(*lengths.end()) {
+        Err(error) if error.is_full() => make(SMALL_SEGMENT_BYTES.clamp(*lengths.start(), *lengths.end())),
+        made => made,
+    }
+}
+
+fn remove<D: Disk>(disk: &D, name: &str) -> Result<(), StorageError> {
+    disk.remove(name).map_err(|cause| StorageError::failed("remove", &disk.describe(name), cause))
 }
 
 /// Names a segment and writes its header. Both are durable before the first record, so a record proves that its header
@@ -486,24 +524,27 @@ impl<D: Disk> SpareJob<D> {
     /// Creates the file and fills it with zeros.
     ///
     /// # Errors
-    /// The disk failed.
+    /// The disk failed, or is full. A full disk keeps no part of the file.
     pub fn run(self) -> Result<Spare, StorageError> {
+        let SpareJob { disk, spare } = self;
         let failed = |doing| {
-            let file = self.disk.describe(&self.name);
+            let file = disk.describe(&spare.name);
             move |cause| StorageError::failed(doing, &file, cause)
         };
-        let file = self.disk.create(&self.name).map_err(failed("create"))?;
+        let file = disk.create(&spare.name).map_err(failed("create"))?;
         // Linux caches the file in pieces of the size of these writes, and each later sync visits all blocks of the
         // pieces that changed.
-        let zeros = vec![0; self.length.min(64 << 10) as usize];
-        let mut offset = 0;
-        while offset < self.length {
-            let length = (self.length - offset).min(zeros.len() as u64);
-            file.write_at(&zeros[..length as usize], offset).map_err(failed("write"))?;
-            offset += length;
+        let zeros = vec![0; spare.length.min(64 << 10) as usize];
+        let written = (0..spare.length).step_by(zeros.len()).try_for_each(|offset| {
+            let length = (spare.length - offset).min(zeros.len() as u64);
+            file.write_at(&zeros[..length as usize], offset).map_err(failed("write"))
+        });
+        if written.as_ref().is_err_and(StorageError::is_full) {
+            remove(&disk, &spare.name)?;
         }
+        written?;
         file.sync().map_err(failed("sync"))?;
-        Ok(Spare { name: self.name, length: self.length })
+        Ok(spare)
     }
 }
 

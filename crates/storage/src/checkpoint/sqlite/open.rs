@@ -4,6 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use rusqlite::ffi::SQLITE_IOERR_SHMSIZE;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::StorageError;
@@ -16,11 +17,15 @@ pub(super) const NEVER_POISONED: &str = "no thread panics while it holds this lo
 pub(super) fn error(path: &Path, doing: &'static str) -> impl Fn(rusqlite::Error) -> StorageError {
     move |cause| {
         use rusqlite::Error::{InvalidColumnType, Utf8Error};
-        use rusqlite::ErrorCode::{DatabaseBusy, DatabaseCorrupt, NotADatabase};
+        use rusqlite::ErrorCode::{DatabaseBusy, DatabaseCorrupt, DiskFull, NotADatabase};
         let file = path.display().to_string();
         match cause.sqlite_error_code() {
             Some(DatabaseCorrupt | NotADatabase) => StorageError::damaged(&file, None, cause.to_string()),
             Some(DatabaseBusy) => StorageError::Busy { file },
+            // SQLite's shared memory is a file too.
+            code if code == Some(DiskFull) || cause.sqlite_extended_error_code() == Some(SQLITE_IOERR_SHMSIZE) => {
+                StorageError::failed(doing, &file, std::io::Error::new(std::io::ErrorKind::StorageFull, cause))
+            }
             // This program reads each value with the type that it has written.
             None if matches!(cause, InvalidColumnType(..) | Utf8Error(..)) => {
                 StorageError::damaged(&file, None, cause.to_string())

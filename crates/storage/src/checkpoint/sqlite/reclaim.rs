@@ -120,7 +120,7 @@ impl SqliteCheckpoint {
     }
 
     /// Truncates SQLite's log, unless a reader uses it.
-    fn truncate_log(&self) -> Result<(), StorageError> {
+    pub(super) fn truncate_log(&self) -> Result<(), StorageError> {
         let failed = error(&self.path, "write");
         self.connection.busy_timeout(Duration::ZERO).map_err(&failed)?;
         let truncated = self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()));

@@ -8,18 +8,22 @@ use crate::StorageError;
 use crate::checkpoint::meta::Meta;
 use crate::checkpoint::sqlite::format::meta_checksum;
 use crate::checkpoint::sqlite::held_log::HeldLog;
+use crate::checkpoint::sqlite::names::existing;
 use crate::checkpoint::sqlite::open::error;
 use crate::checkpoint::sqlite::state::SqliteCheckpoint;
 use crate::checkpoint::sqlite::views::make_views;
 use crate::checkpoint::sqlite::{install, reclaim};
 
 /// The state of SQLite's log.
+#[derive(Default)]
 pub(super) struct LogState {
     pub(super) pages: u64,
     /// The number of these pages that the main file has. It stays the same while one reader uses an older version.
     pub(super) copied: i64,
     /// Whether the main file has all its pages, durably. No reader then uses an older version.
     pub(super) is_copied: bool,
+    /// Whether the main file lacks the space for its pages. The numbers are then unknown.
+    pub(super) is_full: bool,
 }
 
 impl SqliteCheckpoint {
@@ -58,6 +62,20 @@ impl SqliteCheckpoint {
         Ok(())
     }
 
+    /// Ends a transaction that has failed, and copies and truncates SQLite's log, which returns the space of its pages.
+    pub(super) fn abandon_transaction(&mut self) -> Result<(), StorageError> {
+        let path = self.path.clone();
+        let failed = error(&path, "write");
+        if !self.connection.is_autocommit() {
+            self.connection.execute_batch("ROLLBACK").map_err(&failed)?;
+        }
+        (self.in_transaction, self.views_are_stale) = (false, false);
+        self.owned.get_mut().clear();
+        self.tables = existing(&self.connection, &self.schema).map_err(&failed)?;
+        self.adopt_log()?;
+        if self.keep_log()?.is_copied { self.truncate_log() } else { Ok(()) }
+    }
+
     /// Rewrites the log of an earlier process, if that is still due.
     pub(super) fn adopt_log(&mut self) -> Result<(), StorageError> {
         if self.log_is_found {
@@ -78,20 +96,24 @@ impl SqliteCheckpoint {
         kept
     }
 
-    /// Copies the durable part of SQLite's log into the main file, up to the oldest version that a reader uses. A later
-    /// call copies the rest.
+    /// Copies the durable part of SQLite's log into the main file, up to the oldest version that a reader uses, and as
+    /// far as the disk has space. A later call copies the rest.
     pub(super) fn copy_log(&self) -> Result<LogState, StorageError> {
         let state = self.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
             let (is_busy, pages, copied): (bool, i64, i64) = row.try_into()?;
-            Ok(LogState { pages: pages.try_into().unwrap_or(0), copied, is_copied: !is_busy && copied == pages })
+            let is_copied = !is_busy && copied == pages;
+            Ok(LogState { pages: pages.try_into().unwrap_or(0), copied, is_copied, is_full: false })
         });
-        state.map_err(error(&self.path, "write"))
+        match state.map_err(error(&self.path, "write")) {
+            Err(error) if error.is_full() => Ok(LogState { is_full: true, ..LogState::default() }),
+            state => state,
+        }
     }
 
     /// Notes whether a reader, other than a snapshot or a backup, has kept a part of the log from being copied.
     pub(super) fn note_reader(&mut self, log: &LogState) -> Result<(), StorageError> {
         let before = self.held_log.take();
-        if !log.is_copied && !self.pins.any() {
+        if !log.is_copied && !log.is_full && !self.pins.any() {
             let page_bytes = reclaim::number(&self.connection, "page_size").map_err(error(&self.path, "read"))?;
             self.held_log = Some(HeldLog::after_copy(before, log.copied, log.pages * page_bytes));
         }

@@ -251,6 +251,10 @@ impl Checkpoint for SqliteCheckpoint {
         self.resume_pins()
     }
 
+    fn roll_back(&mut self) -> Result<(), StorageError> {
+        self.abandon_transaction()
+    }
+
     fn reclaim(&mut self, now: Mono, period: Millis) -> Result<Reclaimed, StorageError> {
         self.resume_pins()?;
         match self.report_reader(now)? {
