@@ -71,7 +71,7 @@ impl StorageError {
     pub fn is_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         matches!(self, StorageError::Failed { doing, cause, .. }
-            if matches!(cause.kind(), StorageFull | QuotaExceeded) && !doing.starts_with("sync"))
+            if matches!(cause.kind(), StorageFull | QuotaExceeded) && matches!(*doing, "create" | "open" | "write"))
     }
 
     pub(crate) fn failed(doing: &'static str, file: &str, cause: io::Error) -> StorageError {

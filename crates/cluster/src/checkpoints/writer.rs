@@ -132,7 +132,10 @@ fn run<S: StateMachine>(
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
                 transactions.remove(&shard);
                 damage.keep_aside(shard);
-                checkpoint.install(*staged)?;
+                match checkpoint.install(*staged) {
+                    Err(error) if error.is_full() => disk.retry(|| checkpoint.reopen())?,
+                    installed => installed?,
+                }
                 inbox.control(Control::Installed(shard, machine, readers(&**checkpoint)?));
             }
             Job::Restore(path, swap) => {

@@ -212,8 +212,8 @@ fn receive<S: StateMachine>(state: &State<S>, pieces: &Receiver<Piece>) {
     }
 }
 
-/// Whether the disk has space for `bytes` plus 1 % of its size for the log. A full disk stops the node. An unknown size
-/// (`total` 0) counts as enough.
+/// Whether the disk has space for `bytes` plus 1 % of its size for the log. An unknown size (`total` 0) counts as
+/// enough.
 fn fits(bytes: u64, Space { free, total }: Space) -> bool {
     total == 0 || free.saturating_sub(total / 100) >= bytes
 }

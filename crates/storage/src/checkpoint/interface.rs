@@ -86,8 +86,17 @@ pub trait Checkpoint: Send {
     /// open new ones.
     ///
     /// # Errors
-    /// The disk failed. The next start determines which checkpoint is valid.
+    /// The disk failed. The next start determines which checkpoint is valid. If the disk only
+    /// [is full](StorageError::is_full), the new one is, and [`Checkpoint::reopen`] completes the call.
     fn install(&mut self, staged: Staged) -> Result<(), StorageError>;
+
+    /// Opens the checkpoint that [`Checkpoint::install`] has put in place.
+    ///
+    /// # Errors
+    /// The disk failed, or is still full.
+    fn reopen(&mut self) -> Result<(), StorageError> {
+        Ok(())
+    }
 }
 
 /// How much unused space a call of [`Checkpoint::reclaim`] has returned.

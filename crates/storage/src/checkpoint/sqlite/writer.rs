@@ -311,7 +311,11 @@ impl Checkpoint for SqliteCheckpoint {
         // Closes the old file. SQLite may copy its log into it, which is harmless, because both are removed.
         self.connection = Connection::open_in_memory().map_err(error(&self.path, "close"))?;
         install::complete(&self.path)?;
-        *self = SqliteCheckpoint::connect(&self.path, self.schema, replacing.clone(), self.pins.clone())?;
+        self.reopen()
+    }
+
+    fn reopen(&mut self) -> Result<(), StorageError> {
+        *self = SqliteCheckpoint::connect(&self.path, self.schema, self.replacing.clone(), self.pins.clone())?;
         Ok(())
     }
 }
