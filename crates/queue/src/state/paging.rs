@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::ScheduleTime;
 use base::map::IdMap;
+use base::{LeaseTime, ScheduleTime};
 
 use crate::state::bindings::KeyNeeds;
 use crate::state::key_logs::KeyScope;
@@ -50,8 +50,8 @@ pub(crate) struct Paging {
     /// The held tasks that the waiting entry needs, and those that further entries probably will, with their queues.
     pub(crate) needed: BTreeMap<u64, u32>,
     pub(crate) ahead: BTreeMap<u64, u32>,
-    /// The tasks whose leases expire in the waiting entry.
-    pub(crate) due_leases: BTreeSet<u64>,
+    /// The tasks whose leases expire in the entry that has waited last, with their deadlines.
+    pub(crate) due_leases: BTreeMap<u64, LeaseTime>,
     /// The tasks that the waiting entry and the waiting queries name.
     pub(crate) named: BTreeMap<u64, Scope>,
     /// The keys that fetches have looked for, for as long as they are named.

@@ -16,10 +16,10 @@ use crate::types::signal::Transition;
 use crate::types::task_state::State;
 
 impl TaskStore {
-    /// Adds a task to the index of expiries, if it waits and can expire.
+    /// Adds a waiting task to the index of expiries, if it can expire.
     pub(super) fn watch_expiry(&mut self, slot: Slot) {
         let task = self.tasks.slab.get(slot);
-        if let Some(time) = task.expires_at().filter(|_| task.lease().is_none()) {
+        if let Some(time) = task.expires_at() {
             self.tasks.due.expiries.insert((time, task.key));
         }
     }

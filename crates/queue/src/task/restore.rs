@@ -264,7 +264,9 @@ impl Unsorted {
         let is_surplus = task.lease().is_some()
             && !has_turn
             && store.is_surplus_lease(task, &mut self.leased_bytes, self.leased_bytes_max);
-        store.watch_expiry(slot);
+        if task.lease().is_none() {
+            store.watch_expiry(slot);
+        }
         store.tasks.add_usage(slot);
         if has_turn {
             self.with_turn.push(slot);

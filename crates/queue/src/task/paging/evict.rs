@@ -189,7 +189,7 @@ impl TaskStore {
         let now = self.paging.horizon.unwrap_or_default().max(self.clocks.schedule);
         let is_named = self.paging.named.contains_key(&task.key) || self.paging.needed.contains_key(&task.key);
         let is_due =
-            if task.lease().is_some() { self.paging.due_leases.contains(&task.key) } else { task.has_expired(now) };
+            if task.lease().is_some() { self.paging.due_leases.contains_key(&task.key) } else { task.has_expired(now) };
         task.saving.mark == DirtyMark::Clean && !is_being_saved && !is_named && !is_due
     }
 

@@ -1,5 +1,6 @@
 //! Begins fetches, and brings the tasks that they find into memory.
 
+use base::LeaseTime;
 use base::rows::Unreadable;
 
 use crate::format::record::RecordPlace;
@@ -57,7 +58,9 @@ impl TaskStore {
         let needed = self.paging.needed.iter().map(|(key, queue)| (*key, *queue));
         let ahead = std::iter::from_fn(|| self.paging.ahead.pop_first());
         let ahead = ahead.filter(|(key, _)| !self.paging.needed.contains_key(key));
-        let leased = self.paging.due_leases.iter().copied().filter(|key| self.tasks.find(*key).is_none());
+        let is_due = |(key, deadline): &(&u64, &LeaseTime)| self.tasks.due.leases.contains(&(**deadline, **key));
+        let leased = self.paging.due_leases.iter().filter(is_due).map(|(key, _)| *key);
+        let leased = leased.filter(|key| self.tasks.find(*key).is_none());
         leased.chain(needed.chain(ahead).filter(is_paged).map(|(key, _)| key)).take(ROWS_MAX).collect()
     }
 
@@ -128,7 +131,9 @@ impl TaskStore {
         self.tasks.change_paged(task.queue, self.tasks.sizes_of(&task), u64::saturating_sub);
         self.count_paged_keys(&task, false);
         let slot = self.tasks.slab.insert(task);
-        self.watch_expiry(slot);
+        if self.tasks.get(slot).lease().is_none() {
+            self.watch_expiry(slot);
+        }
         let Some((sequence, position)) = waits_at else { return Some(()) };
         if let Stage::Delayed(due) = self.tasks.get(slot).stage {
             let delayed = &mut self.tasks.queues[sequence.queue as usize].delayed;

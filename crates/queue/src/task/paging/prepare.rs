@@ -99,8 +99,9 @@ impl TaskStore {
         self.paging.wants_expiries = !self.has_expired(now, 2 * self.due_limit());
         let course = self.course(now, reach);
         let has_heads = self.prepare_heads(&self.taken(&course));
-        let has_due =
-            self.has_expired(now, self.due_limit()) && self.due_leases(now).all(|key| self.tasks.find(key).is_some());
+        let has_leases =
+            self.tasks.due.due_leases(now, self.due_limit()).all(|(_, key)| self.tasks.find(key).is_some());
+        let has_due = has_leases && self.has_expired(now, self.due_limit());
         let has_others = has_heads && has_due && self.knows_all(reach);
         let has_bindings = self.prepare_keys(&course, has_others);
         let is_ready = self.prepare_lines(&course, has_bindings);
@@ -111,14 +112,10 @@ impl TaskStore {
         self.paging.horizon = Some(now.schedule);
         if !is_ready {
             self.name(reach);
-            self.paging.due_leases = self.due_leases(now).collect();
+            let leases = self.tasks.due.due_leases(now, self.due_limit());
+            self.paging.due_leases = leases.map(|(deadline, key)| (key, deadline)).collect();
         }
         is_ready
-    }
-
-    /// Returns the tasks whose leases expire in an entry with these clocks.
-    fn due_leases(&self, now: Stamps) -> impl Iterator<Item = u64> {
-        self.tasks.due.due_leases(now, self.due_limit()).map(|(_, key)| key)
     }
 
     /// Keeps the tasks of a waiting entry or query in memory, and has the next fetch look for the unknown ones.
