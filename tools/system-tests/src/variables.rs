@@ -13,11 +13,13 @@ pub const PROGRAM: &str = "CODEQ";
 pub const QUICK: &str = "CODEQ_TEST_QUICK";
 /// Faults: the rounds of each scenario.
 pub const ROUNDS: &str = "CODEQ_TEST_ROUNDS";
-/// Faults: the seed of the fault times and the load.
+/// Faults: the seed of the fault times and the load. Full servers: the seed of the first mix.
 pub const SEED: &str = "CODEQ_TEST_SEED";
+/// Full servers: the number of mixes.
+pub const SEEDS: &str = "CODEQ_TEST_SEEDS";
 /// Faults: the connections of the load.
 pub const CONNECTIONS: &str = "CODEQ_TEST_CONNECTIONS";
-/// Full servers: the kinds of tasks, and `writes`, separated by commas.
+/// Full servers: the names of the cases, separated by commas.
 pub const ONLY: &str = "CODEQ_TEST_ONLY";
 /// Full servers: the number of nodes.
 pub const NODES: &str = "CODEQ_TEST_NODES";

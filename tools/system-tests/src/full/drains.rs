@@ -24,8 +24,6 @@ pub(super) enum Drain {
     Workflows,
     /// Tasks of 5 kB that each create a successor, which creates one too.
     Chains,
-    /// Payloads of 5 kB with results of 4 kB.
-    Results,
 }
 
 impl Drain {
@@ -47,7 +45,7 @@ impl Drain {
         };
         let [first] = counts(&mut tenant, ["enqueuedTotal"])?;
         println!("full at {first} tasks: {refusal}");
-        let expected = first * [4, 3, 1][self as usize];
+        let expected = first * [4, 3][self as usize];
         let (begun, is_over, waits) = (Instant::now(), &AtomicBool::new(false), &AtomicU64::new(0));
         std::thread::scope(|scope| {
             let start = |number: usize| {
@@ -89,11 +87,7 @@ impl Drain {
             let merge = json!({ "command": QUEUE, "payload": filler(20_000), "dependsOnAll": true });
             return tenant.offer("POST", "batches", &json!({ "tasks": [step(2, 1), merge], "name": "report" }));
         }
-        tenant.offer(
-            "POST",
-            "tasks/batch",
-            &json!({ "tasks": vec![step(if self == Drain::Chains { 2 } else { 0 }, 5_000); 100] }),
-        )
+        tenant.offer("POST", "tasks/batch", &json!({ "tasks": vec![step(2, 5_000); 100] }))
     }
 
     /// Works like an SDK: it returns a task that has no room, which costs no attempt.
@@ -125,7 +119,7 @@ impl Drain {
         if grown.is_err() {
             return Ok(grown);
         }
-        worker.report(std::slice::from_ref(task), &completion(if self == Drain::Results { 4_000 } else { 1 }))
+        worker.report(std::slice::from_ref(task), &completion(1))
     }
 }
 

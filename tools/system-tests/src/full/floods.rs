@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -11,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::connections::{PAUSE, while_progressing};
 use crate::full::producers::REFUSED_FOR;
+use crate::full::quiet::Quiet;
 use crate::full::tenant::{Offered, Tenant, completion, filler, text};
 use crate::nodes::Nodes;
 
@@ -61,18 +61,17 @@ impl Flood {
 
     /// Runs the case on servers that have started.
     pub(super) fn play(self, nodes: &Nodes) -> Result<()> {
-        let addrs = nodes.addrs();
-        let tenant = Tenant::new(FLOODER, addrs[0]);
+        let tenant = Tenant::new(FLOODER, nodes.addrs()[0]);
         let mut flooder = Flooder { kind: self, tenant, requests: 0, names: Vec::new(), unreported: Vec::new() };
-        let mut quiet = Tenant::new("quiet", addrs[addrs.len() - 1]);
-        let pause = || {
-            std::thread::sleep(MEASURED_FOR);
-            Ok(())
+        let mut quiet = Quiet::new(nodes, ROUND_PAUSE);
+        let usual = quiet.beside(|| std::thread::sleep(MEASURED_FOR)).1?;
+        let mut flood = |length| {
+            let (refusal, p99) = quiet.beside(|| flooder.until_refused_for(length));
+            anyhow::Ok((p99?, refusal?))
         };
-        let ((), usual) = beside(&mut quiet, pause)?;
-        let (refusal, _) = beside(&mut quiet, || flooder.until_refused_for(REFUSED_FOR))?;
+        flood(REFUSED_FOR)?;
+        let (when_full, refusal) = flood(MEASURED_FOR)?;
         println!("full after {} requests: {refusal}", flooder.requests);
-        let (refusal, when_full) = beside(&mut quiet, || flooder.until_refused_for(MEASURED_FOR))?;
         println!(
             "p99 of the quiet tenant: {usual:.1?}, then {when_full:.1?}; ratio {:.2}",
             when_full.div_duration_f64(usual)
@@ -204,47 +203,4 @@ impl Flooder {
         println!("accepted again after running `{command}` {} times", count - names.len());
         Ok(())
     }
-}
-
-/// Lets the quiet tenant run tasks and workflows during `work`. Also returns the 99th percentile of their durations.
-fn beside<T>(quiet: &mut Tenant, work: impl FnOnce() -> Result<T>) -> Result<(T, Duration)> {
-    let is_done = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let rounds = scope.spawn(|| {
-            let mut durations = Vec::new();
-            while durations.is_empty() || !is_done.load(Ordering::Relaxed) {
-                let begun = Instant::now();
-                round(quiet)?;
-                durations.push(begun.elapsed());
-                std::thread::sleep(ROUND_PAUSE);
-            }
-            durations.sort_unstable();
-            anyhow::Ok(durations[(durations.len() * 99).div_ceil(100) - 1])
-        });
-        let outcome = work();
-        is_done.store(true, Ordering::Relaxed);
-        let p99 = rounds.join().map_err(|_| anyhow!("the quiet tenant has panicked"))??;
-        Ok((outcome?, p99))
-    })
-}
-
-/// Runs a task, and a batch whose task adds a child.
-fn round(quiet: &mut Tenant) -> Result<()> {
-    let task = |payload: &str| json!({ "command": "mail", "payload": payload });
-    quiet.post("tasks", &task("alone"))?;
-    quiet.post("batches", &json!({ "tasks": [task("parent")] }))?;
-    let mut left: usize = 3;
-    let begun = Instant::now();
-    while left > 0 {
-        ensure!(begun.elapsed() < harness::PATIENCE, "{left} tasks of the quiet tenant are missing");
-        for claimed in quiet.claim("mail", 3)? {
-            let refused = |detail| anyhow!("the quiet tenant was refused: {detail}");
-            if text(&claimed["payload"]).contains("parent") {
-                quiet.add_children(&claimed, &json!([task("child")]))?.map_err(refused)?;
-            }
-            quiet.report(&[claimed], &completion(300))?.map_err(refused)?;
-            left = left.saturating_sub(1);
-        }
-    }
-    Ok(())
 }

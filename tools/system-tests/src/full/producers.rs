@@ -6,31 +6,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use base::rng::mix;
 use harness::Answer;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::cluster::NODES;
 use crate::connections::{Connection, PAUSE, Servers, is_item_unavailable, lock, strings, while_progressing};
-use crate::full::kinds::Kind;
+use crate::full::mix::Mix;
 use crate::ledger::id;
 
 /// A server counts as full when it has refused all tasks for this long.
 pub(super) const REFUSED_FOR: Duration = Duration::from_secs(3);
 
-/// About the most small tasks that a server accepts.
-const TASKS_EXPECTED: usize = 600_000;
-
 /// The producers of a case.
 pub(super) struct Producers {
-    kind: Kind,
-    /// The JSON members that all tasks have.
-    members: String,
-    /// The number of the next task, from which its key or label is derived.
+    pub(super) mix: Mix,
+    /// The number of the next task, from which its keys and labels are derived.
     next: AtomicU64,
-    /// The time at which delayed tasks become due together. Without it, each has a delay of one second.
-    wave: Mutex<Option<Wave>>,
     /// Their ledger has the tasks outside batches.
     pub(super) servers: Servers,
     /// The ids of the acknowledged batches.
@@ -39,27 +29,20 @@ pub(super) struct Producers {
     refused_since: Mutex<Option<Instant>>,
 }
 
-struct Wave {
-    /// When the first delayed task was created.
-    begun: Instant,
-    due: OffsetDateTime,
-}
-
 impl Producers {
-    pub(super) fn new(servers: Servers, kind: Kind, disk_mib: u64) -> Producers {
-        let members = kind.task_members(disk_mib);
-        let (next, wave, batches, refused_since) = Default::default();
-        Producers { kind, members, next, wave, servers, batches, refused_since }
+    pub(super) fn new(servers: Servers, mix: Mix) -> Producers {
+        let (next, batches, refused_since) = Default::default();
+        Producers { mix, next, servers, batches, refused_since }
     }
 
     /// The number of acknowledged tasks, including those in batches.
     pub(super) fn task_count(&self) -> usize {
-        self.servers.ledger().expected.count() as usize + lock(&self.batches).len() * Kind::Batches.create_count()
+        self.servers.ledger().expected.count() as usize + lock(&self.batches).len() * self.mix.create_count()
     }
 
     /// Sends a task that always has the same idempotency key, and returns its id.
     pub(super) fn create_keyed(&self, connection: &mut Connection<'_>) -> Result<String> {
-        let body = format!(r#"{{{},"idempotencyKey":"first"}}"#, self.members);
+        let body = format!(r#"{{{},"idempotencyKey":"first"}}"#, self.mix.common_members());
         let answer = connection.send("POST", "/v1/codeq/tasks", &body)?;
         ensure!(answer.status == 202, "the task with the first key returned {answer}");
         Ok(strings(&answer, "id")?.pop().context("the task has no id")?.to_owned())
@@ -93,7 +76,7 @@ impl Producers {
 
     /// Sends one task, or one batch. Returns the detail of its refusal.
     pub(super) fn offer_one(&self, connection: &mut Connection<'_>) -> Result<Option<String>> {
-        if self.kind == Kind::Batches {
+        if self.mix.in_batches {
             return self.offer_many(connection);
         }
         self.offer(connection, "/v1/codeq/tasks", &self.tasks(1)?)
@@ -101,8 +84,8 @@ impl Producers {
 
     /// Sends as many tasks as a request takes. Returns the detail of a refusal, if any task was refused.
     pub(super) fn offer_many(&self, connection: &mut Connection<'_>) -> Result<Option<String>> {
-        let path = if self.kind == Kind::Batches { "/v1/codeq/batches" } else { "/v1/codeq/tasks/batch" };
-        self.offer(connection, path, &format!(r#"{{"tasks":[{}]}}"#, self.tasks(self.kind.create_count())?))
+        let path = if self.mix.in_batches { "/v1/codeq/batches" } else { "/v1/codeq/tasks/batch" };
+        self.offer(connection, path, &format!(r#"{{"tasks":[{}]}}"#, self.tasks(self.mix.create_count())?))
     }
 
     fn offer(&self, connection: &mut Connection<'_>, path: &str, body: &str) -> Result<Option<String>> {
@@ -110,7 +93,7 @@ impl Producers {
             let answer = connection.send("POST", path, body)?;
             let accepted = self.record(&answer)?;
             // Only a response with status 200 has items.
-            let expected = if answer.status == 200 { self.kind.create_count() } else { 1 };
+            let expected = if answer.status == 200 { self.mix.create_count() } else { 1 };
             let refusal = if accepted == expected { None } else { refusal_in(&answer)? };
             if accepted == 0 && refusal.is_none() {
                 return Ok(ControlFlow::Continue("all new tasks return 503 or 504".to_owned()));
@@ -122,13 +105,12 @@ impl Producers {
 
     /// Adds the tasks or the batch of a response to the ledger, and returns their number.
     fn record(&self, answer: &Answer) -> Result<usize> {
-        let is_batch = self.kind == Kind::Batches;
-        let ids = strings(answer, if is_batch { "batchId" } else { "id" })?;
+        let ids = strings(answer, if self.mix.in_batches { "batchId" } else { "id" })?;
         if !ids.is_empty() {
             *lock(&self.refused_since) = None;
         }
         for text in &ids {
-            match is_batch {
+            match self.mix.in_batches {
                 true => lock(&self.batches).push((*text).to_owned()),
                 false => self.servers.ledger().expected.push(id(text)?),
             }
@@ -136,53 +118,9 @@ impl Producers {
         Ok(ids.len())
     }
 
-    /// Returns `count` tasks as JSON objects, separated by commas.
+    /// Returns `count` new tasks as JSON objects, separated by commas.
     fn tasks(&self, count: usize) -> Result<String> {
-        let first = self.next.fetch_add(count as u64, Ordering::Relaxed);
-        let delay = if self.kind == Kind::Delayed { self.delay()? } else { String::new() };
-        let task = |place: u64| {
-            let number = first + place;
-            let members = self.members.replace('#', &number.to_string());
-            match self.kind {
-                Kind::Labelled => {
-                    format!(r#"{{{members},"labels":{{"region":"eu-west","plan":"free","order":"{number}"}}}}"#)
-                }
-                Kind::Keyed => format!(r#"{{{members},"idempotencyKey":"{:016x}{:016x}"}}"#, mix(number), mix(!number)),
-                Kind::Delayed => format!("{{{members},{delay}}}"),
-                Kind::Batches if place.is_multiple_of(2) => format!(r#"{{{members},"name":"t{place}"}}"#),
-                Kind::Batches => format!(r#"{{{members},"dependsOn":["t{}"]}}"#, place - 1),
-                Kind::Small | Kind::Paged | Kind::Large | Kind::Failing | Kind::Retention => format!("{{{members}}}"),
-            }
-        };
-        Ok((0..count as u64).map(task).collect::<Vec<String>>().join(","))
-    }
-
-    /// Makes delayed tasks become due together, at about the time when the servers are full. The tasks of the first
-    /// two seconds measure the rate from which that time is estimated.
-    pub(super) fn begin_waves(&self) {
-        let due = OffsetDateTime::now_utc() + Duration::from_secs(2);
-        *lock(&self.wave) = Some(Wave { begun: Instant::now(), due });
-    }
-
-    /// Ends the effect of [`Producers::begin_waves`], and returns the time until the last tasks are due.
-    pub(super) fn end_waves(&self) -> Duration {
-        let wave = lock(&self.wave).take();
-        wave.and_then(|wave| Duration::try_from(wave.due - OffsetDateTime::now_utc()).ok()).unwrap_or_default()
-    }
-
-    /// Returns the JSON member that delays a task.
-    fn delay(&self) -> Result<String> {
-        let mut wave = lock(&self.wave);
-        let Some(wave) = wave.as_mut() else { return Ok(r#""delaySeconds":1"#.to_owned()) };
-        let now = OffsetDateTime::now_utc();
-        if wave.due <= now {
-            let accepted = self.task_count().max(1);
-            let missing = TASKS_EXPECTED.saturating_sub(accepted).max(TASKS_EXPECTED / 6);
-            let estimate = wave.begun.elapsed().mul_f64(missing as f64 / accepted as f64);
-            // The limit protects against a stall during the measurement.
-            wave.due = now + estimate.min(Duration::from_secs(120)) + REFUSED_FOR;
-        }
-        Ok(format!(r#""runAt":"{}""#, wave.due.format(&Rfc3339)?))
+        self.mix.tasks(self.next.fetch_add(count as u64, Ordering::Relaxed), count)
     }
 }
 

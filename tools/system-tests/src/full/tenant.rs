@@ -1,5 +1,6 @@
 //! The requests of one tenant, which tell a refusal for lack of room from any other error.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -37,12 +38,16 @@ impl Tenant {
         let (path, headers) = (format!("/v1/codeq/{path}"), [&[("Codeq-Tenant", self.name)], headers].concat());
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (status, whole) = eventually(PATIENCE, || {
-            let mut client = self.client.take().map_or_else(|| Client::connect(self.addr), Ok)?;
+            let mut client = match self.client.take().map_or_else(|| Client::connect(self.addr), Ok) {
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => return Ok(Err(error)),
+                client => client?,
+            };
             let answer = client.send_with(method, &path, &headers, &body)?;
             self.client = Some(client);
             ensure!(![503, 504].contains(&answer.status), "{answer}");
-            Ok((answer.status, answer.json().unwrap_or_default()))
-        })?;
+            Ok(Ok((answer.status, answer.json().unwrap_or_default())))
+        })?
+        .context("the node has exited")?;
         let items = whole["results"].as_array().map_or(std::slice::from_ref(&whole), Vec::as_slice);
         if let Some(refused) = items.iter().find(|item| item["code"] == "no_space") {
             return Ok(Err(refused["detail"].as_str().context("a refusal has no detail")?.to_owned()));

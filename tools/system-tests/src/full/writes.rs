@@ -3,12 +3,13 @@
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::{Folder, Server, printed};
 
 use crate::connections::{Servers, strings, while_progressing};
-use crate::full::kinds::{Kind, QUEUE, members_with_payload};
+use crate::full::mix::{QUEUE, members_with_payload};
 use crate::full::workers::Worker;
 
 /// The bound on the ratio. A waiting task also has a row of its own in the checkpoint.
@@ -60,7 +61,7 @@ pub(super) fn check(codeq: &Path) -> Result<()> {
 fn measure(codeq: &Path, server: &Server, payload_bytes: usize, completion: Completion) -> Result<f64> {
     let servers = Servers::new(vec![server.addr()], QUEUE);
     let mut producer = servers.connection(0);
-    let mut worker = Worker::new(servers.connection(0), Kind::Small);
+    let mut worker = Worker::new(servers.connection(0), r#""status":"COMPLETED","result":{}"#);
     let count = ROUND_BYTES / payload_bytes;
     let task = format!("{{{}}}", members_with_payload(payload_bytes));
     let body = format!(r#"{{"tasks":[{}]}}"#, vec![task; count].join(","));
@@ -75,7 +76,7 @@ fn measure(codeq: &Path, server: &Server, payload_bytes: usize, completion: Comp
             printed(&mut checkpoint)?;
         }
         while_progressing(|| {
-            while producer.counts(["ready"])? != [0] && worker.work()?.count() > 0 {}
+            while producer.counts(["ready"])? != [0] && worker.work(Duration::ZERO)?.count() > 0 {}
             let [created, completed] = producer.counts(["enqueuedTotal", "completedTotal"])?;
             Ok(match created - completed {
                 0 => ControlFlow::Break(()),
