@@ -21,7 +21,8 @@ impl Quiet {
         Quiet { tenant: Tenant::new("quiet", addrs[addrs.len() - 1]), pause }
     }
 
-    /// Runs rounds during `work`, at least one. Also returns the 99th percentile of their durations.
+    /// Runs rounds during `work`, at least one, and then reads lists. Also returns the 99th percentile of the durations
+    /// of the rounds.
     pub(super) fn beside<T>(&mut self, work: impl FnOnce() -> T) -> (T, Result<Duration>) {
         let is_done = AtomicBool::new(false);
         std::thread::scope(|scope| {
@@ -33,6 +34,7 @@ impl Quiet {
                     durations.push(begun.elapsed());
                     std::thread::sleep(self.pause);
                 }
+                read_lists(&mut self.tenant)?;
                 durations.sort_unstable();
                 anyhow::Ok(durations[(durations.len() * 99).div_ceil(100) - 1])
             });
@@ -43,15 +45,11 @@ impl Quiet {
     }
 }
 
-/// Runs a task, and a batch whose task adds a child. Also reads the task and the lists.
+/// Runs a task, and a batch whose task adds a child. Also reads the task.
 fn round(quiet: &mut Tenant) -> Result<()> {
     let task = |payload: &str| json!({ "command": "mail", "payload": payload });
     let created = quiet.post("tasks", &task("alone"))?;
     quiet.get(&format!("tasks/{}?consistency=linearizable", text(&created["id"])))?;
-    for (list, filter) in [("tasks", "state=READY&"), ("queues", "")] {
-        let page = quiet.get(&format!("{list}?{filter}consistency=linearizable"))?;
-        ensure!(page[list][0]["command"] == "mail", "the quiet tenant's list of {list} is {page}");
-    }
     quiet.post("batches", &json!({ "tasks": [task("parent")] }))?;
     let mut left: usize = 3;
     let begun = Instant::now();
@@ -65,6 +63,15 @@ fn round(quiet: &mut Tenant) -> Result<()> {
             quiet.report(&[claimed], &completion(300))?.map_err(refused)?;
             left = left.saturating_sub(1);
         }
+    }
+    Ok(())
+}
+
+/// A list of tasks waits for a checkpoint. In each round, it would keep the checkpoints smaller than a flood makes them.
+fn read_lists(quiet: &mut Tenant) -> Result<()> {
+    for list in ["tasks", "queues"] {
+        let page = quiet.get(&format!("{list}?consistency=linearizable&wait=20s"))?;
+        ensure!(page[list][0]["command"] == "mail", "the quiet tenant's list of {list} is {page}");
     }
     Ok(())
 }
