@@ -3626,7 +3626,7 @@ export interface components {
       refused?: "newWork" | "growth";
       /** @description By kind and queue, the largest first. */
       rows: components["schemas"]["UsageRow"][];
-      /** @description Its name. Empty for a tenant that has only values from before version 0.6. */
+      /** @description Its name. Empty for values from before version 0.6, and for idempotency keys from before 0.7. */
       tenantId: string;
     };
     /** @description The cluster's time was reset. */
@@ -3902,7 +3902,7 @@ export interface components {
     };
     /** @description What a tenant has of one kind of data. */
     UsageRow: {
-      /** @description The queue, for `tasks` and `policies`. Beyond 100 such rows, the smallest are added to a row without a queue. */
+      /** @description The queue of the tasks or the policy. Beyond 100 such rows, the smallest are added to a row without a queue. */
       command?: string;
       /** @description Its disk space. */
       diskBytes: number;

@@ -785,7 +785,7 @@ impl World {
                 let TaskView { tenant, command, idempotency_key, .. } = &view;
                 let key = Some(idempotency_key).filter(|key| !key.is_empty());
                 let key = key.map(|key| idempotency::scope_digest(tenant, command, key));
-                self.apply(&Op::Discard(Discard { tenant, task: view.id.key, finished_at, key }), joined)
+                self.apply(&Op::Discard(Discard { tenant, task: view.id.key, finished_at, key, command: None }), joined)
             }
             Step::Pause { tenant, command, length } => {
                 let (tenant, command) = (TENANTS[usize::from(*tenant)], COMMANDS[usize::from(*command)]);

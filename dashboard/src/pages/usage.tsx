@@ -154,7 +154,7 @@ interface TenantProps {
 function Tenant({ tenant, all, isFirst }: TenantProps): JSX.Element {
   const { tenantId, refused } = tenant;
   const [isOpen, setOpen] = useState(isFirst);
-  const name = tenantId === "" ? "Values from before version 0.6" : tenantId;
+  const name = tenantId === "" ? "Values and keys from earlier versions" : tenantId;
   const rows = sorted(tenant.rows);
   const [largest] = rows;
   return (

@@ -46,7 +46,7 @@ pub struct NodeUsage {
 #[serde(rename_all = "camelCase", default)]
 #[schemars(!default, deny_unknown_fields)]
 pub struct TenantUsage<Name: Default = &'static str> {
-    /// Its name. Empty for a tenant that has only values from before version 0.6.
+    /// Its name. Empty for values from before version 0.6, and for idempotency keys from before 0.7.
     pub tenant_id: String,
     /// The memory of all rows.
     pub memory_bytes: u64,
@@ -70,7 +70,7 @@ pub struct UsageRow<Name: Default = &'static str> {
         "tasks", "results", "deadLetters", "keys", "batches", "values", "schedules", "policies", "webhooks",
     ]))]
     pub kind: Name,
-    /// The queue, for `tasks` and `policies`. Beyond 100 such rows, the smallest are added to a row without a queue.
+    /// The queue of the tasks or the policy. Beyond 100 such rows, the smallest are added to a row without a queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
     /// Its memory.

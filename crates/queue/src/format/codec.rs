@@ -164,13 +164,14 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(u8::from(delete.key.is_some()));
             delete.key.iter().for_each(|key| bytes.extend_from_slice(key));
         }
-        Op::Discard(Discard { tenant, task, finished_at, key }) => {
+        Op::Discard(Discard { tenant, task, finished_at, key, command }) => {
             bytes.put_u8(DISCARD);
             bytes.put_bytes(tenant.as_bytes());
             bytes.put_varint(task.0);
             bytes.put_varint(finished_at.0);
             bytes.put_u8(u8::from(key.is_some()));
             key.iter().for_each(|key| bytes.extend_from_slice(key));
+            command.iter().for_each(|command| bytes.put_bytes(command.as_bytes()));
         }
         Op::BulkStart(start) => {
             bytes.put_u8(if start.is_checked { CHECKED_BULK_START } else { BULK_START });
@@ -370,6 +371,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
             task: TaskKey(r.varint()?),
             finished_at: ScheduleTime(r.varint()?),
             key: if flag(r)? { Some(r.array()?) } else { None },
+            command: if r.is_empty() { None } else { Some(r.text()?) },
         }),
         BULK_START => Op::BulkStart(start(r)?),
         BULK_STEP => Op::BulkStep(step(r)?),

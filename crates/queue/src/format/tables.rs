@@ -164,7 +164,7 @@ pub(crate) const TABLES: &[Table] = &[
     Table {
         name: "idempotency",
         sliced: false,
-        columns: columns! { scope BLOB, body BLOB, since INTEGER, window INTEGER NULL },
+        columns: columns! { scope BLOB, body BLOB, since INTEGER, window INTEGER NULL, owner INTEGER NULL },
         indexes: &[
             RowIndex { name: "scope", group: &["scope at random"], order: None, present: None },
             RowIndex { name: "window", group: &["window or -1"], order: Some("since"), present: None },
@@ -283,7 +283,7 @@ pub(crate) const TABLES: &[Table] = &[
     Table {
         name: "usage",
         sliced: true,
-        columns: columns! { tenant TEXT NULL, tasks INTEGER NULL, bytes INTEGER NULL },
+        columns: columns! { tenant TEXT NULL, tasks INTEGER NULL, bytes INTEGER NULL, queues BLOB NULL },
         indexes: &[],
     },
     Table {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::format::tables::{COMPLETED, DEAD};
 use crate::read::capacity::Capacity;
-use crate::state::bindings::KEY_BYTES;
+use crate::state::bindings::{KEY_BYTES, owner_of};
 use crate::state::paging::{HELD_BYTES, LINE_BYTES, REDRIVABLE_BYTES, RESIDENT_BYTES};
 use crate::state::queue::Queue;
 use crate::types::account::{Item, Kind, Page};
@@ -46,7 +46,7 @@ impl Items {
 }
 
 impl Capacity<'_> {
-    /// Returns the items of the queues from number `first` on. The last page also has the items without a queue.
+    /// Returns the items of the queues from number `first` on. The last page also has all other items.
     pub(crate) fn account(&self, first: u32) -> Page {
         let (mut items, mut queues) = (Items::default(), self.store.tasks().queues().numbered_from(first));
         for (_, queue) in queues.by_ref().take(PAGE_QUEUES_MAX) {
@@ -56,6 +56,7 @@ impl Capacity<'_> {
         let next = queues.next().map(|(number, _)| number);
         if next.is_none() {
             self.add_ended(&mut items);
+            self.add_keys(&mut items);
             self.add_batches(&mut items);
             self.add_others(&mut items);
         }
@@ -75,33 +76,33 @@ impl Capacity<'_> {
         }
     }
 
-    /// Adds ended tasks and idempotency keys.
     fn add_ended(&self, items: &mut Items) {
         let (ended, now) = (self.store.ended(), self.store.clocks().lease);
         let held = ended.slices.iter().filter(|slice| slice.released(self.store.policy()) > now);
         let held = std::collections::BTreeSet::from_iter(held.map(|slice| slice.number));
         let located = |tasks: u64| tasks * ended.redrivable.len() as u64 / ended.count().max(1) * REDRIVABLE_BYTES;
-        // A key does not name its tenant, so the keys are divided by the tasks that can have one.
-        let mut keyed = BTreeMap::<&Arc<str>, u64>::new();
-        for (tenant, place, usage) in ended.ledger.shares() {
-            let is_held = held.contains(&place.slice);
+        let mut sums = BTreeMap::<_, Footprint>::new();
+        for (tenant, place, queue, usage) in ended.ledger.parts() {
             let kind = match place.table {
                 DEAD => Kind::DeadLetters,
-                _ if is_held => Kind::Keys,
+                _ if held.contains(&place.slice) => Kind::Keys,
                 _ => Kind::Results,
             };
             let memory = if place.table == COMPLETED { 0 } else { located(usage.tasks) };
-            items.add(tenant, kind, None, Footprint { memory, disk: usage.bytes });
-            *keyed.entry(tenant).or_default() += if is_held { usage.tasks } else { 0 };
+            *sums.entry((tenant, kind, queue)).or_default() += Footprint { memory, disk: usage.bytes };
         }
-        for tenant in &self.store.tasks().tenants {
-            *keyed.entry(&tenant.name).or_default() += tenant.usage.tasks.min(tenant.extra_bytes / ENTRY_BYTES);
-        }
-        let ((keys, resident), sum) = (self.store.key_counts(), keyed.values().sum::<u64>().max(1));
-        for (tenant, tasks) in keyed {
-            let part = |whole: u64| (u128::from(whole) * u128::from(tasks) / u128::from(sum)) as u64;
-            let footprint = Footprint { memory: part(resident * KEY_BYTES), disk: part(keys * STORED_KEY_BYTES) };
-            items.add(tenant, Kind::Keys, None, footprint);
+        sums.into_iter().for_each(|((tenant, kind, queue), footprint)| items.add(tenant, kind, queue, footprint));
+    }
+
+    /// Adds idempotency keys and sessions. Keys without an owner belong to the tenant without a name.
+    fn add_keys(&self, items: &mut Items) {
+        // The task of a key is live or in the ledger.
+        let tenants = self.store.tasks().tenants.iter().map(|tenant| &tenant.name);
+        let tenants = tenants.chain(self.store.ended().ledger.tenants());
+        let (names, nameless) = (BTreeMap::from_iter(tenants.map(|name| (owner_of(name), name))), Arc::from(""));
+        for (owner, keys, resident) in self.store.bindings().by_owner() {
+            let footprint = Footprint { memory: resident * KEY_BYTES, disk: keys * STORED_KEY_BYTES };
+            items.add(names.get(&owner).copied().unwrap_or(&nameless), Kind::Keys, None, footprint);
         }
         for (tenant, sessions) in self.store.session_counts() {
             items.add(tenant, Kind::Keys, None, both(sessions * SESSION_BYTES));

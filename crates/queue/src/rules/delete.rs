@@ -60,7 +60,7 @@ pub(crate) fn discard(
     discard: &Discard<'_>,
     observer: &mut impl TaskObserver,
 ) -> Result<Outcome, Rejection> {
-    let Discard { tenant, task, finished_at, key } = *discard;
+    let Discard { tenant, task, finished_at, key, .. } = *discard;
     if store.live(tenant, task).is_some() {
         return Err(Rejection::NotEnded);
     }
@@ -72,7 +72,7 @@ pub(crate) fn discard(
     if slices.is_empty() {
         return Err(Rejection::NotLive);
     }
-    store.forget_completed(tenant, task.0, &slices);
+    store.forget_completed(discard, &slices);
     observer.on_deleted(task);
     store.free_key(task.0, key);
     Ok(Outcome::Done)

@@ -15,12 +15,28 @@ use base::rows::{Row, RowWriter, Value};
 use base::{LeaseTime, Millis};
 
 use crate::state::key_logs::{KeyLogs, KeyPlace, KeyScope, OwnWindow};
+use crate::state::wait_keys::work_of;
 
 /// An estimate of the memory of a key, in bytes.
 pub(crate) const KEY_BYTES: u64 = 200;
 
 /// Marks a binding without a window.
 pub(crate) const UNTIL_ENDED: LeaseTime = LeaseTime(i64::MAX as u64);
+
+/// The tenant of a key, for the account. Keys from before edition 7 have none.
+pub(crate) type Owner = Option<u32>;
+
+/// Returns the owner that the keys of a tenant have. Two tenants rarely share it.
+pub(crate) fn owner_of(tenant: &str) -> Owner {
+    Some(work_of(tenant).0 as u32)
+}
+
+/// The numbers of an owner's keys with a window, and of those without one.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct KeyCounts {
+    timed: u64,
+    until_ended: u64,
+}
 
 /// The binding of an idempotency key, as the checkpoint stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +48,7 @@ pub(crate) struct Binding {
     /// The time of the binding, at which the idempotency window begins. [`UNTIL_ENDED`]: the key is bound until the
     /// task has ended.
     pub(crate) since: LeaseTime,
+    pub(crate) owner: Owner,
 }
 
 /// A binding, as the rules see it.
@@ -43,6 +60,7 @@ pub(crate) struct BoundKey {
     pub(crate) since: LeaseTime,
     /// The window of its queue at that time.
     pub(crate) window: OwnWindow,
+    pub(crate) owner: Owner,
 }
 
 /// The row of a key.
@@ -50,7 +68,7 @@ pub(crate) type KeyRow = (KeyScope, Binding, OwnWindow);
 
 impl Binding {
     fn within(self, window: OwnWindow) -> BoundKey {
-        BoundKey { task: self.task, body: first_half(&self.body), since: self.since, window }
+        BoundKey { task: self.task, body: first_half(&self.body), since: self.since, window, owner: self.owner }
     }
 
     pub(crate) fn place(&self) -> KeyPlace {
@@ -62,14 +80,15 @@ impl Binding {
         row.value(Value::Blob(&binding.body));
         row.number(binding.since.0);
         row.added_number(window.map(|window| window.0));
+        row.added_number(binding.owner.map(u64::from));
     }
 
     pub(crate) fn read(key: i64, row: Row<'_>) -> Result<KeyRow, Malformed> {
         let mut row = row.reader();
         let (scope, body) = (row.maybe_array()?.ok_or(Malformed)?, row.maybe_array()?.ok_or(Malformed)?);
-        let binding =
-            Binding { task: u64::try_from(key).map_err(|_| Malformed)?, body, since: LeaseTime(row.number()?) };
-        Ok((scope, binding, row.added_number()?.map(Millis)))
+        let (since, window) = (LeaseTime(row.number()?), row.added_number()?.map(Millis));
+        let owner = row.added_number()?.map(u32::try_from).transpose().map_err(|_| Malformed)?;
+        Ok((scope, Binding { task: u64::try_from(key).map_err(|_| Malformed)?, body, since, owner }, window))
     }
 }
 
@@ -113,6 +132,8 @@ pub(crate) struct KeyBindings {
     until_ended: DigestMap<Binding>,
     /// The number of keys with a window, including those that are only in the checkpoint.
     timed: u64,
+    /// The owners that have keys, in memory or in the checkpoint.
+    owners: BTreeMap<Owner, KeyCounts>,
     /// The numbers of the last save that has begun, and of the last one that has ended.
     frozen: u64,
     saved: u64,
@@ -121,17 +142,17 @@ pub(crate) struct KeyBindings {
 }
 
 impl KeyBindings {
-    pub(crate) fn count(&self) -> u64 {
-        self.timed + self.until_ended.len() as u64
+    /// Returns each owner with the number of its keys, and how many of them are in memory. The owners share the cache
+    /// in proportion to their keys with a window.
+    pub(crate) fn by_owner(&self) -> impl Iterator<Item = (Owner, u64, u64)> {
+        self.owners.iter().map(|(owner, KeyCounts { timed, until_ended })| {
+            (*owner, timed + until_ended, self.cached.len() as u64 * timed / self.timed.max(1) + until_ended)
+        })
     }
 
     /// Returns the number of keys with a window.
     pub(crate) fn timed(&self) -> u64 {
         self.timed
-    }
-
-    pub(crate) fn resident(&self) -> u64 {
-        (self.cached.len() + self.until_ended.len()) as u64
     }
 
     pub(crate) fn logs(&self) -> &KeyLogs {
@@ -164,7 +185,7 @@ impl KeyBindings {
     /// bound before.
     pub(crate) fn bind(&mut self, scope: KeyScope, binding: Binding, window: OwnWindow) -> Option<u64> {
         let before = self.remove(&scope);
-        self.timed += u64::from(binding.since != UNTIL_ENDED);
+        self.count(binding.owner, binding.since, |count| count + 1);
         self.insert((scope, binding, window), self.frozen + 1);
         before
     }
@@ -184,6 +205,19 @@ impl KeyBindings {
         self.logs.expired(now, window).iter().filter_map(|scope| self.remove(scope)).collect()
     }
 
+    /// Changes the numbers that contain a key.
+    fn count(&mut self, owner: Owner, since: LeaseTime, change: fn(u64) -> u64) {
+        let counts = self.owners.entry(owner).or_default();
+        if since == UNTIL_ENDED {
+            counts.until_ended = change(counts.until_ended);
+        } else {
+            (counts.timed, self.timed) = (change(counts.timed), change(self.timed));
+        }
+        if *counts == KeyCounts::default() {
+            self.owners.remove(&owner);
+        }
+    }
+
     fn insert(&mut self, (scope, binding, window): KeyRow, save: u64) {
         if binding.since == UNTIL_ENDED {
             self.until_ended.insert(scope, binding);
@@ -198,8 +232,8 @@ impl KeyBindings {
         let key = self.get(scope)?;
         if self.until_ended.remove(scope).is_none() {
             self.logs.remove(key.window, key.place());
-            self.timed -= 1;
         }
+        self.count(key.owner, key.since, |count| count - 1);
         self.cached.insert(*scope, Cached { key: None, save: self.frozen + 1 });
         Some(key.task)
     }
@@ -207,7 +241,7 @@ impl KeyBindings {
     /// Adds a row at a start, in the order of the tasks. Without `keeps_all`, each log keeps only its first key.
     pub(crate) fn restore(&mut self, row @ (_, binding, window): KeyRow, keeps_all: bool) {
         let is_timed = binding.since != UNTIL_ENDED;
-        self.timed += u64::from(is_timed);
+        self.count(binding.owner, binding.since, |count| count + 1);
         let first = (is_timed && !keeps_all).then(|| self.logs.head(window, None).next()).flatten();
         match first {
             Some((first, _)) => self.logs.set_frontier(window, Some(first)),
@@ -278,7 +312,7 @@ mod tests {
     /// Goal: a key that is freed and bound again within a millisecond, with another window, is bound for that window.
     #[test]
     fn a_key_can_be_bound_again_at_once() {
-        let binding = |task| Binding { task, body: [0; 16], since: LeaseTime(0) };
+        let binding = |task| Binding { task, body: [0; 16], since: LeaseTime(0), owner: None };
         let general = Millis(100);
         let own = Some(Millis(10));
         for (first, second, kept) in [(own, None, 99), (None, own, 9)] {
@@ -299,7 +333,7 @@ mod tests {
     fn an_entry_frees_the_oldest_4_096_keys() {
         let mut keys = KeyBindings::default();
         for task in 0..5_000 {
-            keys.bind(scope(task), Binding { task, body: [0; 16], since: LeaseTime(task) }, None);
+            keys.bind(scope(task), Binding { task, body: [0; 16], since: LeaseTime(task), owner: None }, None);
         }
         assert!(keys.tidy(LeaseTime(5_000), Millis(1)).into_iter().eq(0..4_096));
         assert!(keys.tidy(LeaseTime(5_000), Millis(1)).into_iter().eq(4_096..5_000));
@@ -325,7 +359,7 @@ mod tests {
             } else {
                 let since = if random(4, 20) == 0 { UNTIL_ENDED } else { now };
                 let window = [None, None, None, Some(Millis(50)), Some(Millis(900))][random(5, 5) as usize];
-                let binding = Binding { task, body: [task as u8; 16], since };
+                let binding = Binding { task, body: [task as u8; 16], since, owner: Some(task as u32 % 3) };
                 plain.insert(scope, (binding, window));
                 assert_eq!(keys.bind(scope, binding, window), known.map(|known| known.task));
             }
@@ -337,6 +371,8 @@ mod tests {
                     })
                     .collect();
                 order.sort_unstable();
+                let of = |owner| plain.values().filter(|(binding, _)| binding.owner == owner).count() as u64;
+                assert!(keys.by_owner().all(|(owner, count, _)| count == of(owner)));
                 assert_eq!(keys.logs().next_end(GENERAL), order.iter().map(|(_, end, ..)| *end).min());
                 assert_eq!(keys.logs().oldest_task(), order.iter().map(|(_, _, task, _)| *task).min());
                 order.retain(|(_, end, ..)| *end <= now);

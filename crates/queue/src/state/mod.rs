@@ -24,6 +24,7 @@ pub(crate) mod paging;
 pub(crate) mod pause;
 pub(crate) mod payloads;
 pub(crate) mod queue;
+mod queue_shares;
 pub(crate) mod queue_table;
 pub(crate) mod saves;
 pub(crate) mod sessions;

@@ -2,7 +2,7 @@
 
 use base::{LeaseTime, Millis, ScheduleTime};
 
-use crate::state::bindings::{Binding, BoundKey, UNTIL_ENDED, first_half};
+use crate::state::bindings::{Binding, BoundKey, UNTIL_ENDED, first_half, owner_of};
 use crate::state::key_logs::KeyScope;
 use crate::state::packed::Field;
 use crate::state::task::{Slot, Task};
@@ -144,7 +144,8 @@ impl TaskStore {
     fn bind(&mut self, queue: u32, key: &IdempotencyKey<'_>, task: u64, mode: Option<IdempotencyMode>) {
         let since = if mode.is_some() { UNTIL_ENDED } else { self.clocks.lease };
         let scope = key.scope;
-        let binding = Binding { task, body: key.body, since };
+        let owner = owner_of(&self.tasks.queue(queue).tenant).filter(|_| self.edition >= Edition::V7);
+        let binding = Binding { task, body: key.body, since, owner };
         let window = self.own_window(queue);
         self.saves.freed_keys.extend(self.bindings.bind(scope, binding, window));
         self.saves.keys.push((scope, binding, window));

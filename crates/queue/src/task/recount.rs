@@ -1,6 +1,6 @@
 //! Computes the counts and sums of a checkpoint from its tasks, after rows were lost. It holds one task at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::codec::Malformed;
@@ -17,6 +17,7 @@ use crate::state::queue::QueueName;
 use crate::state::task::{Due, Stage, Task};
 use crate::state::window::Order;
 use crate::task::live_row::LiveRow;
+use crate::types::edition::Edition;
 use crate::types::id::{TaskId, TaskKey};
 
 /// Lists the changes after which the numbers that a start trusts agree with the rows of the tasks. Returns how many
@@ -41,9 +42,10 @@ pub fn recount(rows: &mut dyn RowSource, changes: &mut Changes) -> Result<u64, U
         Ok(())
     })?;
     let live_tasks: u64 = queues.values().map(|tally| tally.sizes.tasks).sum();
+    if shard_row.paging_head.is_some() || shard_row.edition >= Edition::V7 {
+        put_usage(shard_row.shard, rows, &mut queues, changes)?;
+    }
     if let Some(head) = shard_row.paging_head {
-        let ledger = count_ended(shard_row.shard, rows, &mut queues)?;
-        put_usage(ledger, rows, changes)?;
         put_queues(queues, head, rows, changes)?;
     }
     let missing = shard_row.live_tasks.saturating_sub(live_tasks);
@@ -83,38 +85,36 @@ impl Tally {
     }
 }
 
-/// Adds the dead letters to `queues`, and returns the usage of all tasks that can be redriven.
-fn count_ended(shard: ShardId, rows: &mut dyn RowSource, queues: &mut Tallies) -> Result<Ledger, Unreadable> {
-    let mut ledger = Ledger::default();
+/// Replaces the usage in the slices of failed and dead tasks, and adds the dead letters to `queues`.
+fn put_usage(
+    shard: ShardId,
+    rows: &mut dyn RowSource,
+    queues: &mut Tallies,
+    changes: &mut Changes,
+) -> Result<(), Unreadable> {
+    let (mut ledger, mut tables) = (Ledger::default(), BTreeMap::new());
+    rows.for_each(SLICES, &mut |_, slice, row| {
+        tables.insert(slice, row.reader().narrow::<TableId>()?);
+        Ok(())
+    })?;
+    rows.for_each(USAGE, &mut |slice, key, row| match tables.get(&i64::from(slice)) {
+        None | Some(&COMPLETED) => Ok(()),
+        Some(&table) => ledger.restore(RecordPlace { table, slice }, key as u64, &mut row.reader()),
+    })?;
+    ledger.clear_redrivable();
     for table in [FAILED, DEAD] {
         rows.for_each(table, &mut |slice, key, row| {
             let (key, place) = (key as u64, RecordPlace { table, slice });
             // No sum depends on the incarnation.
             let id = TaskId::new(Incarnation::default(), shard, TaskKey(key));
             let ended = Redrivable::of(record::decode(row.0, id)?, place)?;
-            ledger.add(&ended.queue.tenant, place, key, ended.bytes);
+            ledger.add(&ended.queue, place, key, ended.bytes);
             if table == DEAD {
                 *queues.entry(ended.queue).or_default().dead.entry(slice).or_default() += 1;
             }
             Ok(())
         })?;
     }
-    Ok(ledger)
-}
-
-/// Replaces the usage in the slices of failed and dead tasks.
-fn put_usage(mut ledger: Ledger, rows: &mut dyn RowSource, changes: &mut Changes) -> Result<(), Unreadable> {
-    let mut redrivable = BTreeSet::new();
-    rows.for_each(SLICES, &mut |_, slice, row| {
-        redrivable.extend((row.reader().narrow::<TableId>()? != COMPLETED).then_some(slice));
-        Ok(())
-    })?;
-    rows.for_each(USAGE, &mut |slice, key, row| {
-        if redrivable.contains(&i64::from(slice)) && !ledger.has_share(row.reader().text()?, slice) {
-            changes.delete(USAGE, slice, key);
-        }
-        Ok(())
-    })?;
     ledger.save_all();
     ledger.freeze().iter().for_each(|row| row.put(changes));
     Ok(())

@@ -23,6 +23,9 @@ impl TaskStore {
         self.record_instances();
         self.sessions.forgotten.get_or_insert(0);
         self.edition = self.edition.max(edition);
+        if self.edition >= Edition::V7 {
+            self.ended.ledger.name_queues();
+        }
     }
 
     /// See [`crate::Op::AdoptRules`].

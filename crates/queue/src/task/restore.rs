@@ -149,9 +149,7 @@ fn restore_ended(store: &mut TaskStore, dead: &[(u32, u32, u64)], rows: &mut dyn
     if store.paging_head.is_some_and(|head| store.ended.count() > u64::from(head)) && rows.lookup_for(&[]).is_some() {
         dead.iter().for_each(|(queue, slice, count)| store.count_dead(*queue, *slice, *count));
     } else {
-        for (slice, _) in tables.iter().filter(|(_, table)| **table != COMPLETED) {
-            store.ended.ledger.drop_slice(*slice);
-        }
+        store.ended.ledger.clear_redrivable();
         // The tasks of a queue share its name.
         let mut names: BTreeSet<Arc<QueueName>> = BTreeSet::new();
         for table in [FAILED, DEAD] {
@@ -161,7 +159,7 @@ fn restore_ended(store: &mut TaskStore, dead: &[(u32, u32, u64)], rows: &mut dyn
                 let ended = Redrivable::of(record::decode(row.0, store.id(key))?, place)?;
                 names.insert(ended.queue.clone());
                 let queue = names.get(&ended.queue).cloned().expect("it was inserted");
-                store.ended.ledger.add(&queue.tenant, place, key, ended.bytes);
+                store.ended.ledger.add(&queue, place, key, ended.bytes);
                 if table == DEAD {
                     store.count_dead(store.queue_id(&queue.tenant, &queue.command).ok_or(Malformed)?, slice, 1);
                 }
@@ -170,7 +168,9 @@ fn restore_ended(store: &mut TaskStore, dead: &[(u32, u32, u64)], rows: &mut dyn
             })?;
         }
     }
-    if store.paging_head.is_some() {
+    if store.edition >= Edition::V7 {
+        store.ended.ledger.name_queues();
+    } else if store.paging_head.is_some() {
         store.ended.ledger.save_all();
     }
     Ok(())

@@ -20,6 +20,7 @@ use crate::task::context::TaskObserver;
 use crate::task::store::TaskStore;
 use crate::types::edition::Edition;
 use crate::types::id::TaskId;
+use crate::types::op::Discard;
 use crate::types::policy::Policy;
 use crate::types::task::TaskView;
 
@@ -38,9 +39,10 @@ impl TaskStore {
         };
         let slice = &self.ended.slices[place];
         let bytes = stored_bytes(view);
-        self.ended.ledger.add(&view.tenant, RecordPlace { table, slice: slice.number }, task.key, bytes);
+        let queue = &self.tasks.queue(task.queue).name;
+        self.ended.ledger.add(queue, RecordPlace { table, slice: slice.number }, task.key, bytes);
         if table != COMPLETED {
-            let queue = self.tasks.queue(task.queue).name.clone();
+            let queue = queue.clone();
             let place = Redrivable { slice: slice.number, table, ended_at: self.entry.index, bytes, queue };
             self.ended.redrivable.insert(task.key, place);
         }
@@ -72,9 +74,9 @@ impl TaskStore {
         self.saves.count_insertion(record.size());
         self.saves.count_update();
         if let Some(place) = self.ended.redrivable.get_mut(&key) {
-            self.ended.ledger.remove(&place.queue.tenant, slice, place.bytes);
+            self.ended.ledger.remove(&place.queue, slice, place.bytes);
             place.bytes = stored_bytes(view);
-            self.ended.ledger.add(&place.queue.tenant, RecordPlace { table, slice }, key, place.bytes);
+            self.ended.ledger.add(&place.queue, RecordPlace { table, slice }, key, place.bytes);
         }
         self.ended.recent.insert(key, UnsavedRecord { record, slice, table, is_saved, contents });
     }
@@ -100,14 +102,14 @@ impl TaskStore {
             let queue = self.queue_id(&place.queue.tenant, &place.queue.command);
             self.discount_dead(queue.expect("a queue with dead letters exists"), place.slice, 1);
         }
-        self.ended.ledger.remove(&place.queue.tenant, place.slice, place.bytes);
+        self.ended.ledger.remove(&place.queue, place.slice, place.bytes);
         self.remove_record(key, place.table, &[place.slice]);
     }
 
     /// Removes a completed task, which is in one of these slices.
-    pub(crate) fn forget_completed(&mut self, tenant: &str, key: u64, slices: &[u32]) {
-        self.ended.ledger.remove_completed(tenant, slices);
-        self.remove_record(key, COMPLETED, slices);
+    pub(crate) fn forget_completed(&mut self, discard: &Discard<'_>, slices: &[u32]) {
+        self.ended.ledger.remove_completed(discard.tenant, discard.command, slices);
+        self.remove_record(discard.task.0, COMPLETED, slices);
     }
 
     /// Adds dead letters of a slice to the counts of their queue, whose change is announced.

@@ -175,9 +175,8 @@ impl TaskStore {
         self.is_conserving
     }
 
-    /// Returns the number of idempotency keys, and of those in memory.
-    pub(crate) fn key_counts(&self) -> (u64, u64) {
-        (self.bindings.count(), self.bindings.resident())
+    pub(crate) fn bindings(&self) -> &KeyBindings {
+        &self.bindings
     }
 
     pub(crate) fn ids(&self) -> &TaskIds {

@@ -57,7 +57,7 @@ pub struct Item {
     pub tenant: Arc<str>,
     /// The kind.
     pub kind: Kind,
-    /// The queue, for [`Kind::Tasks`] and [`Kind::Policies`].
+    /// The queue, for policies and for tasks outside [`Kind::Batches`], if it is known.
     pub queue: Option<Arc<str>>,
     /// Its size.
     pub footprint: Footprint,

@@ -252,6 +252,7 @@ impl Op<'_> {
     pub fn edition(&self) -> Edition {
         match self {
             Op::Adopt(edition) => *edition,
+            Op::Discard(Discard { command: Some(_), .. }) => Edition::V7,
             _ => Edition::V6,
         }
     }
@@ -504,6 +505,8 @@ pub struct Discard<'a> {
     pub finished_at: ScheduleTime,
     /// `idempotency::scope_digest` of the task's idempotency key, if it has one. The deletion frees the key.
     pub key: Option<[u8; 16]>,
+    /// The task's queue, for the account. Since [`Edition::V7`].
+    pub command: Option<&'a str>,
 }
 
 /// The originator of the changes that the state machine makes now.

@@ -129,7 +129,7 @@ fn stored_bytes_follow_a_completed_task() {
     let (live, ended) = stored(&mut shard);
     assert!(live == 0 && ended >= leased + 1_500, "{live}, {ended}");
     let finished_at = shard.stamps().schedule;
-    shard.apply(&Op::Discard(Discard { tenant: "acme", task: id.key, finished_at, key: None }));
+    shard.apply(&Op::Discard(Discard { tenant: "acme", task: id.key, finished_at, key: None, command: None }));
     assert_eq!(stored(&mut shard), (0, 0));
 }
 

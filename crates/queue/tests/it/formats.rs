@@ -351,6 +351,7 @@ fn operations() {
             task: TaskKey(300),
             finished_at: ScheduleTime(1_767_225_600_000),
             key: Some([1; 16]),
+            command: None,
         }),
         Op::SetPolicy(SetPolicy {
             tenant: "acme",
@@ -550,6 +551,13 @@ fn operations() {
         })),
         Op::AdoptRules { is_from_0_4: true },
         Op::Adopt(queue::Edition::V7),
+        Op::Discard(Discard {
+            tenant: "acme",
+            task: TaskKey(300),
+            finished_at: ScheduleTime(1_767_225_600_000),
+            key: None,
+            command: Some("mail"),
+        }),
         Op::Batch(BatchOp::Add(AddTasks { keeps_runs: true, parent: None, ..child_batch() })),
         Op::Batch(BatchOp::Add(AddTasks {
             recognition: Some(Box::new(Recognition { saved: Some(300), ..Recognition::default() })),

@@ -1,6 +1,7 @@
 //! The tests of the state machine. They are one program, which is built and run faster than several.
 
 mod account;
+mod account_owners;
 mod admission;
 mod batch_steps;
 mod batches;

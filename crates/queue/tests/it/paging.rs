@@ -110,6 +110,9 @@ impl<'a> Pair<'a> {
             if entry == first_adopted {
                 operations.insert(0, encoded(&Op::AdoptRules { is_from_0_4: false }));
             }
+            if entry == first_adopted + 30 {
+                operations.insert(0, encoded(&Op::Adopt(queue::Edition::V7)));
+            }
             if entry == first_paged {
                 operations.insert(0, encoded(&ALLOW_PAGING));
             }

@@ -818,7 +818,7 @@ impl goldenscript::Runner for Script {
                 let at = args.take_key("at").map(millis).transpose()?.map(|at| ScheduleTime(START) + at);
                 let ended = self.shard.task(id).and_then(|task| task.finished_at);
                 let finished_at = at.or(ended).unwrap_or(ScheduleTime(0));
-                self.apply(&Op::Discard(Discard { tenant, task, finished_at, key }))
+                self.apply(&Op::Discard(Discard { tenant, task, finished_at, key, command: None }))
             }
             // begin N KIND [QUEUE…] [all=yes]
             "begin" => {

@@ -12,7 +12,7 @@ use cluster::Freshness;
 use queue::listing::{Listing, Order, Place, Reached, Search, decode_places, encode_places};
 use queue::op::{Delete, Discard};
 use queue::search::{Filter, RetainedBy};
-use queue::{Policy, State, TaskKey, TaskView, idempotency};
+use queue::{Edition, Policy, State, TaskKey, TaskView, idempotency};
 
 use crate::caller::Caller;
 use crate::cursor::{LIMIT_MAX, ListId, PageRequest};
@@ -171,7 +171,7 @@ impl Cleanup<'_> {
         for tasks in found.tasks.chunks(LIMIT_MAX) {
             let mut deletions = MultiSubmit::default();
             for task in tasks {
-                deletions.push(task.id.shard, &deletion(task));
+                deletions.push(task.id.shard, &deletion(self.shards, task));
             }
             for item in deletions.submit(self.shards).await?.items {
                 // A rejection means that another request has redriven or deleted the task.
@@ -206,12 +206,13 @@ fn decode_cursor(bytes: &[u8]) -> Result<(u64, Places), Malformed> {
     Ok((reader.u64()?, decode_places(reader.rest())?))
 }
 
-fn deletion(task: &TaskView) -> Proposal<'_, ()> {
+fn deletion<'a>(shards: &Shards, task: &'a TaskView) -> Proposal<'a, ()> {
     let (tenant, key) = (&task.tenant, key_scope(task));
     match task.state {
         State::Completed => {
             let finished_at = task.finished_at.unwrap_or(task.updated_at);
-            operations::discard(Discard { tenant, task: task.id.key, finished_at, key })
+            let command = shards.has_adopted(task.id.shard, Edition::V7).then_some(&*task.command);
+            operations::discard(Discard { tenant, task: task.id.key, finished_at, key, command })
         }
         _ => operations::delete(Delete { tenant, task: task.id.key, ended_at: task.ended_at, key }),
     }

@@ -236,7 +236,7 @@ impl Workload {
         let redrive = Redrive { tenant, task, ended_at, record, keep_attempts, delay, priority };
         Some(encoded(&match self.rng.below(7) {
             0 => Op::Delete(Delete { tenant, task, ended_at: Some(ended_at), key }),
-            1 => Op::Discard(Discard { tenant, task, finished_at: view.updated_at, key }),
+            1 => Op::Discard(Discard { tenant, task, finished_at: view.updated_at, key, command: Some(&view.command) }),
             2 => Op::Amend(Amend { tenant, task, ended_at, record }),
             3 => Op::Redrive(redrive),
             _ => Op::Readmit(redrive),
