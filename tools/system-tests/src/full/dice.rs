@@ -2,7 +2,8 @@
 
 use base::rng::{mix, mix_all};
 
-use crate::full::SEEDS;
+/// The default number of mixes. Together, they cover the range of every draw.
+pub const SEEDS: u64 = 12;
 
 /// A Latin hypercube: in each block of [`SEEDS`] seeds, the nth draw falls once into each of as many equal parts of
 /// its range. So all seeds must make the same draws in the same order.

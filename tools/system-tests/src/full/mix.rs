@@ -185,7 +185,7 @@ pub(super) fn members_with_payload(bytes: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::full::SEEDS;
+    use crate::full::dice::SEEDS;
 
     /// Goal: the default seeds have all servers, options and workers, and their tasks are valid JSON.
     #[test]

@@ -1,8 +1,8 @@
 //! Fills servers with little memory and small disks until they refuse tasks, and checks that they restart, drain and
 //! accept tasks again. `docs/internals/faults.md` lists the steps.
 //!
-//! Reading order: `case`, `mix`, `dice`, `phases`, `producers`, `workers`, `quiet`. `floods` and `drains` have other courses,
-//! and `writes` is a check of its own.
+//! Reading order: `case`, `mix`, `dice`, `phases`, `producers`, `workers`, `quiet`. `floods` and `drains` have other
+//! courses, and `writes` is a check of its own.
 
 mod case;
 mod dice;
@@ -20,6 +20,7 @@ use anyhow::{Result, anyhow, ensure};
 
 use crate::cluster::NODES;
 use crate::full::case::{Case, Course};
+pub use crate::full::dice::SEEDS;
 use crate::full::mix::Mix;
 use crate::variables::{self, read};
 
@@ -28,9 +29,6 @@ pub const MIXES: &str = "mixes";
 
 /// The name of the check of how often a payload is written.
 pub const WRITES: &str = "writes";
-
-/// The default number of mixes. Together, they cover the range of every draw.
-pub const SEEDS: u64 = 12;
 
 /// The seed of a mix that fills and drains quickly.
 pub const QUICK_SEED: u64 = 98;

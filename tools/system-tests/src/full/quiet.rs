@@ -67,7 +67,7 @@ fn round(quiet: &mut Tenant) -> Result<()> {
     Ok(())
 }
 
-/// A list of tasks waits for a checkpoint. In each round, it would keep the checkpoints smaller than a flood makes them.
+/// A list of tasks waits for a checkpoint. In each round, it would keep checkpoints smaller than a flood makes them.
 fn read_lists(quiet: &mut Tenant) -> Result<()> {
     for list in ["tasks", "queues"] {
         let page = quiet.get(&format!("{list}?consistency=linearizable&wait=20s"))?;
