@@ -23,9 +23,9 @@ fn adopted() -> Shard {
 fn finish(shard: &mut Shard, queue: &str, units: usize, end: End<'_>) -> TaskView {
     let payload = vec![b'1'; units * UNIT];
     shard.apply(&Op::Create(Create { max_attempts: Some(1), ..Create::new("acme", queue, &payload) }));
-    let grant = claim(shard, "w").unwrap();
+    let grant = claim(shard, "w").expect("the task is ready");
     shard.apply(&lease(&grant).end(end));
-    shard.task(grant.task.id).unwrap()
+    shard.task(grant.task.id).expect("it is kept")
 }
 
 fn complete(shard: &mut Shard, queue: &str, units: usize) -> TaskView {
@@ -50,7 +50,14 @@ fn purge(shard: &mut Shard, task: &TaskView) {
 #[track_caller]
 fn check(shard: &mut Shard, kind: Kind, expected: &str) {
     for _ in 0..2 {
-        let rows = shard.account().tenants.remove("acme").unwrap().rows.into_iter().filter(|((of, _), _)| *of == kind);
+        let rows = shard
+            .account()
+            .tenants
+            .remove("acme")
+            .expect("it has a queue")
+            .rows
+            .into_iter()
+            .filter(|((of, _), _)| *of == kind);
         let rows =
             rows.map(|((_, queue), size)| format!("{}:{}", queue.as_deref().unwrap_or("-"), size.disk / UNIT as u64));
         assert_eq!(Vec::from_iter(rows).join(" "), expected);
@@ -104,7 +111,7 @@ fn completed_tasks_count_for_their_queue() {
 #[test]
 fn tasks_that_keys_keep_count_for_their_queue() {
     let mut shard = adopted();
-    shard.apply(&Op::Create(Create::new("acme", "mail", &[b'1'; 2 * UNIT]).keyed("k")));
+    shard.apply(&Op::Create(Create::new("acme", "mail", &vec![b'1'; 2 * UNIT]).keyed("k")));
     let grant = claim(&mut shard, "w").unwrap();
     shard.apply(&lease(&grant).end(End::complete(b"1", "")));
     check(&mut shard, Kind::Keys, "-:0 mail:2");
