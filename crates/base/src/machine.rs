@@ -358,6 +358,12 @@ pub trait StateMachine: Sized + Send + 'static {
         NextDue::default()
     }
 
+    /// Returns whether the state measures time on the lease clock. The leader then records that clock even if no client
+    /// writes. It asks only every few seconds.
+    fn has_timers(&self) -> bool {
+        self.next_due().lease.is_some()
+    }
+
     /// Returns true if clients have never stored data, so that the state may be replaced by that of another cluster.
     /// Returns false if this is unknown.
     fn is_untouched(&self) -> bool {

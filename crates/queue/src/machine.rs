@@ -605,6 +605,10 @@ impl StateMachine for QueueMachine {
         NextDue { overdue: due.overdue || self.features.held.is_due(QueueRoom::new(&self.store)), ..due }
     }
 
+    fn has_timers(&self) -> bool {
+        self.next_due().lease.is_some() || self.store.tasks().earns_credit(self.store.clocks().lease)
+    }
+
     fn is_untouched(&self) -> bool {
         self.store.tasks().is_untouched() && self.features.is_untouched()
     }

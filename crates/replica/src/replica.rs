@@ -147,7 +147,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
             }
             Event::Transfer { shard, to } => {
                 if let Some(shard) = self.shards.get_mut(&shard) {
-                    shard.group_mut().transfer_to(to);
+                    shard.transfer_to(now, to);
                 }
             }
             Event::Unreachable { member } => {
@@ -160,7 +160,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
                 }
             }
             Event::Tick => self.shards.values_mut().for_each(|shard| shard.group_mut().tick()),
-            Event::Drain => self.shards.values_mut().for_each(|shard| shard.drain(fx)),
+            Event::Drain => self.shards.values_mut().for_each(|shard| shard.drain(now, fx)),
         }
     }
 

@@ -130,6 +130,11 @@ impl Gate {
         }
     }
 
+    /// Returns whether the credit of the rate is not full yet.
+    pub(crate) fn earns_credit(&self, now: LeaseTime) -> bool {
+        self.rate.is_some_and(|rate| self.credit.full_at(rate) > now)
+    }
+
     /// Returns whether no task can start. `leases` is the number of leases in the scope.
     pub(crate) fn is_closed(&self, leases: u64) -> bool {
         self.opens.is_some() || leases >= self.in_flight_max

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::Index;
 use base::machine::{NextDue, WaitKey};
 use base::map::IdMap;
+use base::{Index, LeaseTime};
 
 use crate::format::backlog::Sizes;
 use crate::state::deadlines::DueIndex;
@@ -136,6 +136,14 @@ impl LiveTasks {
         let mut due = self.due.next_due();
         due.lease = due.lease.into_iter().chain(self.pauses.next()).chain(self.openings.next()).min();
         due
+    }
+
+    /// Returns whether the credit of any rate is still growing. That has no deadline while further tasks may start.
+    pub(crate) fn earns_credit(&self, now: LeaseTime) -> bool {
+        let of_queues = self.queues.iter().filter_map(|queue| Some(&queue.limiter.as_ref()?.gate));
+        let of_tenants = self.tenants.iter().filter_map(|tenant| Some(&tenant.limiter.as_ref()?.gate));
+        self.full_credits.last().is_some_and(|(time, ..)| *time > now)
+            || of_queues.chain(of_tenants).any(|gate| gate.earns_credit(now))
     }
 
     /// Returns whether a queue of the shard has a policy of its own, or a tenant has a quota.

@@ -1,12 +1,20 @@
 //! The time of a shard: the wall time on which its voters agree, and the stamps of its entries.
 
 use base::Millis;
-use base::machine::StateMachine;
+use base::machine::{EntryInfo, StateMachine};
 
+use crate::batch::put_header;
 use crate::event::{Client, Now};
 use crate::shard::Shard;
 use crate::stamp::Stamped;
 use crate::time::{Agreement, WallClocks};
+
+/// Longest time without an entry while a timer runs. A process counts lease time only from its start, so a timer can
+/// lose this much if a crash elects a process that is younger than the last entry.
+pub(super) const UNRECORDED_MAX: Millis = Millis(5_000);
+
+/// The same before a stop or a transfer of the leadership. A busy shard needs no additional entry then.
+pub(super) const UNRECORDED_AT_END_MAX: Millis = Millis(100);
 
 impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Follows the clocks of the voters.
@@ -45,6 +53,31 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Returns the steps of this leader's schedule clock that no entry has yet.
     pub(super) fn stepped(&self) -> Millis {
         self.stamper.map_or(Millis(0), |stamper| stamper.stepped)
+    }
+
+    /// Proposes an entry without operations, if a timer runs and the last entry is older than `age_max`.
+    pub(super) fn record_time(&mut self, now: Now, age_max: Millis) {
+        let is_old = now.mono - self.last_batch.max(self.timers_checked) > age_max;
+        // The opening entry must precede new stamps, and another one follows it.
+        if !is_old || !self.takes_writes() || !self.may_stamp() || self.must_open || self.stepped() > Millis(0) {
+            return;
+        }
+        self.timers_checked = now.mono;
+        let (agreed, has_timers) = (self.agreed(now), self.machine.as_ref().is_some_and(S::has_timers));
+        let Some(stamper) = self.stamper.as_mut().filter(|_| has_timers) else { return };
+        let (term, index, stamps) = (self.status.term, self.group.status().last.next(), stamper.stamp(agreed));
+        let mut entry = Vec::new();
+        // Only operations use the seed.
+        put_header(&EntryInfo { term, index, stamps, seed: [0; 16] }, &mut entry);
+        if self.group.propose(term, entry).is_ok() {
+            self.proposed_stamps = stamps;
+        }
+    }
+
+    /// Transfers the leadership to the voter `to`, whose process may be younger than the last entry.
+    pub(crate) fn transfer_to(&mut self, now: Now, to: u64) {
+        self.record_time(now, UNRECORDED_AT_END_MAX);
+        self.group.transfer_to(to);
     }
 
     /// Adopts the clocks of the state, after an entry or a snapshot has advanced it.

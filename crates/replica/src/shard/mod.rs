@@ -101,6 +101,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     proposals: VecDeque<Proposal<C>>,
     /// When operations were last proposed.
     last_batch: Mono,
+    /// When [`Shard::record_time`] last asked the machine for timers.
+    timers_checked: Mono,
     /// Until when a turn proposes only one entry, because several originators use the shard.
     shared_until: Mono,
     /// Since when this node knows no leader.
@@ -180,6 +182,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             batch: Batch::new(),
             proposals: VecDeque::new(),
             last_batch: Mono(0),
+            timers_checked: Mono(0),
             shared_until: Mono(0),
             leaderless_since: None,
             unapplied_bytes: 0,

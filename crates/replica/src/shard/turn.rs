@@ -7,6 +7,7 @@ use consensus::{Role, Ticket};
 use crate::digests::Comparison;
 use crate::event::{Client, Effects, MustSync, Now, Transition, Unavailable};
 use crate::pacing::Pacing;
+use crate::shard::clocks::UNRECORDED_MAX;
 use crate::shard::requests::{refuse, unavailable};
 use crate::shard::{Fault, Halt, Shard};
 use crate::stamp::Stamper;
@@ -53,6 +54,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                 self.fail(unproposed, unavailable(refused), fx);
             }
         }
+        self.record_time(now, UNRECORDED_MAX);
         self.group.broadcast_commit();
         self.work(now, fx)?;
         if let Some(machine) = &mut self.machine {

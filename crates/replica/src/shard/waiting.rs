@@ -7,6 +7,7 @@ use crate::batch::{Operations, Pending, Refusals, Retry};
 use crate::event::{Client, Effects, Freshness, Now, Unavailable};
 use crate::reads::Late;
 use crate::shard::Shard;
+use crate::shard::clocks::UNRECORDED_AT_END_MAX;
 use crate::shard::requests::{AwaitsRows, ReadRequest, UnconfirmedReply, Unserved, refuse};
 use crate::waiters::{WaitTarget, Waiter};
 
@@ -117,8 +118,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.waiters.forget(wait);
     }
 
-    /// Ends all waiting requests.
-    pub(crate) fn drain(&mut self, fx: &mut Effects<S, C>) {
+    /// Ends all waiting requests and records the time, because the node is about to stop.
+    pub(crate) fn drain(&mut self, now: Now, fx: &mut Effects<S, C>) {
+        self.record_time(now, UNRECORDED_AT_END_MAX);
         self.draining = true;
         for waiter in self.waiters.drain() {
             refuse(fx, waiter.client, Unavailable::Draining);

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use base::Millis;
+use cluster::Clock;
 use serde_json::{Value, json};
 use server::{Exit, Server};
 
@@ -147,6 +149,65 @@ async fn what_was_running_goes_on() {
         assert_eq!((text(&task, "id"), &task["attempts"]), (&*id, &json!(attempts)));
     }
     server.stop().await;
+}
+
+/// Goal: each kind of timer counts the time before a clean stop, although no client has written since it began. Method:
+/// each timer needs 3 s, and the server runs for 2 s before the stop and 1.5 s after it.
+#[tokio::test]
+async fn timers_count_the_time_before_a_stop() {
+    let task = json!({"command": "mail", "payload": 1, "fairnessKey": "k"});
+    let keyed = json!({"command": "mail", "payload": 1, "fairnessKey": "k", "idempotencyKey": "a"});
+    for timer in ["lease", "pause", "interval", "burst", "burst of a key", "window"] {
+        let (directory, clock) = (tempfile::tempdir().expect("a directory"), Clock::manual());
+        let mut settings = settings_in(directory.path());
+        settings.node.clock = clock.clone();
+        let server = Running::start(settings.clone()).await;
+        let client = server.client();
+        let policy = match timer {
+            "interval" => json!({"limits": {"claimIntervalSeconds": 3, "claimBurst": 1}}),
+            "burst" => json!({"limits": {"claimIntervalSeconds": 3, "claimBurst": 2}}),
+            "burst of a key" => json!({"limits": {"claimIntervalSecondsPerKey": 3, "claimBurstPerKey": 2}}),
+            _ => json!({"idempotencyWindowSeconds": 60}),
+        };
+        client.change_policy("mail", policy).await;
+        let first = client.create(if timer == "window" { keyed.clone() } else { task.clone() }).await;
+        client.post("/tasks/claim", json!({"leaseSeconds": 3})).await.expect(200);
+        if timer != "lease" {
+            client
+                .post(&format!("/tasks/{first}/result"), json!({"status": "COMPLETED", "result": {}}))
+                .await
+                .expect(200);
+            client.create(task.clone()).await;
+            client.create(task.clone()).await;
+        }
+        match timer {
+            "pause" => drop(client.post("/queues/mail/pause", json!({"durationSeconds": 3})).await.expect(200)),
+            "window" => {
+                clock.advance(Millis(57_000));
+                client.create(task.clone()).await;
+            }
+            _ => {}
+        }
+        clock.advance(Millis(2_000));
+        server.stop().await;
+
+        let server = Running::start(settings).await;
+        let client = server.client();
+        client.create(json!({"command": "other", "payload": 1})).await;
+        clock.advance(Millis(1_500));
+        let again = client.create(keyed.clone()).await;
+        if timer == "lease" {
+            assert_eq!(text(&client.task(&first).await, "lastError"), "LEASE_EXPIRED");
+        } else if timer == "window" {
+            assert_ne!(again, first);
+        } else {
+            let claimed = client.post("/tasks/claim/batch", json!({"commands": ["mail"], "count": 2})).await;
+            assert_eq!(claimed.status, 200, "{timer}");
+            let count = claimed.expect(200)["tasks"].as_array().map(Vec::len);
+            assert_eq!(count, Some(if timer == "interval" { 1 } else { 2 }), "{timer}");
+        }
+        server.stop().await;
+    }
 }
 
 /// Goal: only one server can use a data directory at a time, with the shard count and the node name of its creation.
