@@ -32,6 +32,7 @@ mod sessions;
 mod slices;
 mod spread;
 mod state;
+mod suspects;
 mod time;
 
 use std::sync::Arc;
@@ -175,7 +176,7 @@ impl<'a> Model<'a> {
             }
             Op::PostponeDeletion(by) => Ok(self.postpone_deletion(by.0)),
             Op::Adopt(_) => {
-                self.has_adopted = true;
+                (self.has_adopted, self.separates_suspects) = (true, true);
                 self.adopt_reruns();
                 self.callback(&CallbackOp::Adopt)
             }
@@ -760,7 +761,7 @@ impl<'a> Model<'a> {
             ClaimOrder::Request if !in_turn(claim) => heads.next(),
             _ => heads.min_by_key(|(priority, queue, place, _)| (9 - priority, round(*priority, *queue), *place)),
         }?;
-        Some((priority, queue, key))
+        (!self.is_kept_apart(key, claim)).then_some((priority, queue, key))
     }
 
     /// Returns the task whose lease the caller holds: the token or worker is the current one, and the deadline has not

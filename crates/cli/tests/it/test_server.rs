@@ -28,7 +28,7 @@ impl Fixture {
         self.answers.next().expect("a line").expect("text")
     }
 
-    fn call(&self, method: &str, path: &str, body: &str) -> Value {
+    pub(crate) fn call(&self, method: &str, path: &str, body: &str) -> Value {
         let answer = send(method, &self.addr, &format!("/v1/codeq/{path}"), None, body).expect("it answers");
         assert!(answer.status < 300, "{answer:?}");
         answer.json()

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::process::{Codeq, eventually, free_ports};
 use crate::task::MemoryServer;
+use crate::test_server::Fixture;
 
 /// A request that the application has received and not yet answered.
 struct Posted {
@@ -194,5 +195,42 @@ fn a_worker_has_either_a_program_or_a_valid_url() {
         let end = server.run(&[vec!["worker", "run", "work"], arguments.split(' ').collect()].concat());
         assert!(end.status == Some(2) && end.output.contains(error), "{arguments}: {end:?}");
     }
+    server.stop();
+}
+
+/// Goal: a task that kills its worker is the only dead letter, although the worker has 100 slots and returns only after
+/// the backoff of all tasks. After the first crash, all tasks run side by side again. Method: the other tasks complete
+/// only while the deadly one does not run.
+#[test]
+fn a_task_that_kills_its_worker_dies_alone() {
+    let (mut server, (listener, url)) = (Fixture::start(&[]), listen());
+    let tasks: Vec<Value> = (0..100).map(|number| json!({"command": "work", "payload": number})).collect();
+    server.call("POST", "tasks/batch", &json!({"tasks": tasks}).to_string());
+    let endpoint = format!("http://{}", server.addr);
+    let args = ["worker", "run", "work", "--url", &url, "--slots", "100", "--lease", "10m"];
+    let start = || Codeq::start(&args, &[("CODEQ_ENDPOINTS", &endpoint)]);
+    let depth = |server: &Fixture, name| server.call("GET", "admin/queues/work", "")[name].as_u64().expect("a count");
+    let (mut worker, mut crashes, mut completed) = (start(), 0, 0);
+    while completed + depth(&server, "dlq") < 100 {
+        let mut running = Vec::new();
+        while (running.len() as u64) < depth(&server, "inProgress").max(if crashes < 2 { 100 } else { 1 }) {
+            running.push(Posted::accept(&listener));
+        }
+        if running.iter().any(|posted| posted.task()["payload"] == 0) {
+            worker.stop(Signal::SIGKILL);
+            // The leases end, and then the backoff.
+            (0..2).for_each(|_| assert_eq!(server.ask("advance 3600000"), "ok"));
+            (worker, crashes) = (start(), crashes + 1);
+            continue;
+        }
+        for posted in running {
+            let path = format!("tasks/{}", posted.task()["id"].as_str().expect("an id"));
+            posted.answer("200 OK", "{}");
+            eventually("it completes", || (server.call("GET", &path, "")["state"] == "COMPLETED").then_some(()));
+            completed += 1;
+        }
+    }
+    assert_eq!((crashes, completed), (5, 99));
+    drop(worker);
     server.stop();
 }

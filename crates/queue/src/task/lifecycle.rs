@@ -143,6 +143,7 @@ impl TaskStore {
         self.tasks.queues[queue as usize].counters.totals.claimed += 1;
         self.add_holder(queue, &lease);
         self.tasks.slab.get_mut(slot).stage = Stage::Leased(Box::new(lease));
+        self.add_suspect(slot);
         slot
     }
 
@@ -202,6 +203,7 @@ impl TaskStore {
     /// Removes a task from the index of its stage, before it enters another one. Its `stage` is invalid until then.
     pub(super) fn leave_stage(&mut self, slot: Slot) {
         self.change(slot);
+        self.remove_suspect(slot);
         let is_stray = self.leave_window(slot);
         let task = self.tasks.slab.get(slot);
         let key = task.key;

@@ -10,7 +10,7 @@
 //! | `lifecycle`, `due`, `events` | the transitions of a task, those at a due time, and their history |
 //! | `queues`, `spread`, `quotas` | the creation, spreading and deletion of queues, and the room of each tenant |
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
-//! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
+//! | `limits`, `tenants`, `paces`, `pause`, `suspects` | what keeps a ready task from starting |
 //! | `idempotency`, `sessions`, `time` | what outlives a task, also across steps of the clock |
 //! | `lifetime`, `retention` | how long ended tasks are kept, and their deletion |
 //! | `rows`, `live_row`, `save`, `restore`, `recount` | the checkpoint |
@@ -43,5 +43,6 @@ pub(crate) mod selection;
 pub(crate) mod sessions;
 pub(crate) mod spread;
 pub(crate) mod store;
+mod suspects;
 pub(crate) mod tenants;
 pub(crate) mod time;

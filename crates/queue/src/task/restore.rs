@@ -258,6 +258,7 @@ impl Unsorted {
         if task.lease().is_none() {
             store.watch_expiry(slot);
         }
+        store.add_suspect(slot);
         store.tasks.add_usage(slot);
         if has_turn {
             self.with_turn.push(slot);

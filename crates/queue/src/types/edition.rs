@@ -10,7 +10,7 @@ pub enum Edition {
     V5 = 5,
     /// The rules of 0.6, while a member still runs that version.
     V6 = 6,
-    /// The rules of 0.7: the digest covers batches.
+    /// The rules of 0.7: the digest covers batches, and claims keep suspects apart.
     V7 = 7,
 }
 

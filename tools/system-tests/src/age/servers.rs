@@ -20,7 +20,7 @@ pub(super) struct Servers {
     /// The program and the settings of the nodes that start from now on.
     pub(super) program: PathBuf,
     pub(super) flags: Vec<String>,
-    requests: usize,
+    pub(super) requests: usize,
 }
 
 pub(super) struct Reply {

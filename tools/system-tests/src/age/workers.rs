@@ -13,7 +13,8 @@ impl Run {
         let mut has_worked = false;
         loop {
             let lease = self.dice.size(600, 12 * HOUR);
-            let claim = json!({ "count": 10, "leaseSeconds": lease });
+            // A worker that has vanished returns as another process.
+            let claim = json!({ "count": 10, "leaseSeconds": lease, "instance": self.servers.requests.to_string() });
             let reply = self.servers.expect(tenant, "POST", "tasks/claim/batch", &claim)?;
             let Some(tasks) = reply.body["tasks"].as_array() else { return Ok(has_worked) };
             has_worked = true;

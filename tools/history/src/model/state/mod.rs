@@ -39,6 +39,8 @@ pub struct Model<'a> {
     pub(crate) is_conserving: bool,
     /// See [`Op::AdoptRules`].
     pub(crate) has_adopted: bool,
+    /// See [`Op::Adopt`].
+    pub(crate) separates_suspects: bool,
     /// Index of the current entry, and the number of tasks that it has created.
     pub(crate) index: u64,
     pub(crate) created: u64,
@@ -283,6 +285,7 @@ impl<'a> Model<'a> {
             policy: run.policy,
             is_conserving: false,
             has_adopted: false,
+            separates_suspects: false,
             outages: 0,
             due_by_delay: BTreeSet::new(),
             index: 0,
