@@ -28,4 +28,7 @@ pub mod spill;
 pub mod staging;
 pub mod wal;
 
+// Links the functions with which SQLite allocates.
+use mimalloc as _;
+
 pub use error::StorageError;

@@ -269,3 +269,27 @@ fn the_first_start_is_quiet() {
     let end = server.stop(Signal::SIGTERM);
     assert!(end.output.contains("LOG_LEVEL sets log.level") && !end.output.contains("codeQ"), "{end:?}");
 }
+
+/// Goal: the program starts with a preloaded library that uses the C library's allocator before `main`, as
+/// `libfaketime` and monitoring agents do.
+#[test]
+fn a_preloaded_library_can_allocate_before_main() {
+    let folder = tempfile::tempdir().unwrap();
+    let [source, library] = ["early.c", "early.so"].map(|name| folder.path().join(name).display().to_string());
+    let text = r#"#include <stdio.h>
+        #include <stdlib.h>
+        __attribute__((constructor)) static void early(void) {
+            free(NULL);
+            free(malloc(9));
+            fputs("early\n", stderr);
+        }"#;
+    std::fs::write(&source, text).unwrap();
+    let flags = ["-shared", "-fPIC", "-fno-builtin", "-o", &library, &source];
+    assert!(std::process::Command::new("cc").args(flags).status().unwrap().success());
+    let data = folder.path().join("data").display().to_string();
+    let args = ["serve", "--http-addr", "127.0.0.1:0", "--data-dir", &data];
+    let mut server = Codeq::start(&args, &[("LD_PRELOAD", &library)]);
+    server.wait_for("early");
+    server.wait_for("server.started");
+    assert_eq!(server.stop(Signal::SIGTERM).status, Some(0));
+}
