@@ -68,8 +68,7 @@ pub fn sqlite_log_bytes(directory: &Path) -> u64 {
     logs.filter_map(|entry| entry.metadata().ok()).map(|found| found.len()).sum()
 }
 
-/// Reserves `bytes` of disk space for [`release`]. An existing reserve grows if it is smaller. It shrinks only if it
-/// is more than twice as large, so that it does not follow each change of the data.
+/// Reserves `bytes` of disk space for [`release`]. An existing reserve grows or shrinks to that size.
 ///
 /// # Errors
 /// The disk is full or failed.
@@ -80,7 +79,7 @@ pub fn keep(directory: &Path, bytes: u64) -> Result<(), StorageError> {
         let kept = file.metadata()?.len();
         if kept < bytes {
             fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
-        } else if kept / 2 > bytes {
+        } else if kept > bytes {
             file.set_len(bytes)?;
         }
         Ok(())
@@ -113,16 +112,16 @@ mod tests {
         assert_eq!(used(folder.path()).expect("it is known"), 1_100);
     }
 
-    /// Goal: the reserve grows at once, shrinks if it is far too large, and `release` frees it.
+    /// Goal: the reserve grows and shrinks at once, and `release` frees it.
     #[test]
     fn a_reserve_is_kept_and_released() {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let space = space(folder.path()).expect("it is known");
         assert!(space.free > 0 && space.free <= space.total, "{space:?}");
         let size = || std::fs::metadata(folder.path().join(RESERVE)).map(|found| found.len()).ok();
-        for (wanted, kept) in [(1, 1), (1, 1), (4, 4), (2, 4), (1, 1)] {
-            keep(folder.path(), wanted << 20).expect("there is room");
-            assert_eq!(size(), Some(kept << 20));
+        for mib in [1, 1, 4, 2, 1] {
+            keep(folder.path(), mib << 20).expect("there is room");
+            assert_eq!(size(), Some(mib << 20));
         }
         for _ in 0..2 {
             release(folder.path()).expect("it can be removed");
