@@ -257,6 +257,24 @@ impl Node {
     }
 }
 
+/// Returns the items of a list as one text. An empty list is like `null`.
+///
+/// # Errors
+/// An item is not a single value, or refers to a variable that is not set.
+pub(crate) fn joined(
+    items: &[Node],
+    separator: &str,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Option<String>, String> {
+    let text = |(number, item): (usize, &Node)| {
+        let is_one = !matches!(item.data, Data::List(_) | Data::Map(_));
+        let text = item.text(variable)?.filter(|text| is_one && !text.trim().contains(separator));
+        text.ok_or_else(|| format!("item {} must be one text without {separator:?}", number + 1))
+    };
+    let texts = items.iter().enumerate().map(text).collect::<Result<Vec<_>, _>>()?;
+    Ok((!texts.is_empty()).then(|| texts.join(separator)))
+}
+
 /// Replaces `${NAME}` with the value of the environment variable, and `$$` with a dollar sign.
 fn fill_in(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
     let (mut filled, mut rest) = (String::new(), text);

@@ -121,7 +121,8 @@ pub fn reference() -> String {
         "# Settings\n\n\
          A setting can be set with a flag, an environment variable, or the configuration file (`--config`), in this \
          order of\n\
-         precedence. In the file, use the name of the setting (`http.addr: \":8080\"`) or nested keys.\n\n\
+         precedence. In the file, use the name of the setting (`http.addr: \":8080\"`) or nested keys. A value with\n\
+         several items, such as `http.trustedProxies`, can be an array there.\n\n\
          In the file, `${NAME}` is the value of an environment variable, which must be set, and `$$` is a dollar \
          sign. Nothing else is\n\
          expanded: `$NAME`, `~` and the quotes of an environment file stay in the value, and the text after a YAML \

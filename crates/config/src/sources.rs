@@ -311,12 +311,16 @@ impl Walk<'_> {
         if known.is_none() && by_file.is_none() && of_codeq.is_none() {
             return self.no_setting(name, line, value);
         }
-        let text = match value.text(&|name| self.inputs.variable(name)) {
+        let variable = |name: &str| self.inputs.variable(name);
+        let (text, is_one) = match (&value.data, known.and_then(Setting::separator)) {
+            (Data::List(items), Some(separator)) => (file::joined(items, separator, &variable), true),
+            (data, _) => (value.text(&variable), !matches!(data, Data::List(_) | Data::Map(_))),
+        };
+        let text = match text {
             Ok(Some(text)) => text,
             Ok(None) => return,
             Err(why) => return self.gathered.problems.push(format!("{name} ({origin}): {why}")),
         };
-        let is_one = !matches!(value.data, Data::List(_) | Data::Map(_));
         if let Some(setting) = known {
             self.holds_secret |= setting.kind.is_secret();
             if is_one || setting.kind.has_parts() {

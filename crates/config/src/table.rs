@@ -34,6 +34,23 @@ pub struct Setting {
     pub meaning: &'static str,
 }
 
+impl Setting {
+    /// Returns what separates the items, if the value is a list in one text. A file can also have an array of them.
+    pub(crate) fn separator(&self) -> Option<&'static str> {
+        match self.name {
+            "http.trustedProxies"
+            | "log.level"
+            | "tracing.otlpHeaders"
+            | "tracing.resourceAttributes"
+            | "webhook.targets" => Some(","),
+            "sso.parameters" => Some("&"),
+            "sso.scopes" => Some(" "),
+            "webhook.previousSecrets" | "webhook.tenantKeys" | "webhook.tenantSecrets" => Some("\n"),
+            _ => None,
+        }
+    }
+}
+
 /// The default of a setting.
 #[derive(Clone, Copy, Debug)]
 pub enum Default {
