@@ -49,40 +49,82 @@ impl Refusals {
 
 /// A request whose line is written when it is dropped. A change can take effect after its client has disconnected.
 pub(crate) struct Entry<'a> {
-    audit: &'a Audit,
+    /// `None` once the line has its result.
+    audit: Option<&'a Audit>,
     matched: &'a Matched<'a>,
     call: &'a Call,
-    result: Option<String>,
 }
 
 impl Entry<'_> {
-    /// Writes the line with the outcome of the request.
-    pub(crate) fn end(mut self, outcome: &ApiResult<Reply>) {
-        self.result = Some(match outcome {
-            Ok(_) => "done".into(),
+    /// Writes the line with the outcome of the request. That of a download waits for the end of the file.
+    pub(crate) fn end(mut self, outcome: &mut ApiResult<Reply>) {
+        let line = match outcome.as_mut().map(Reply::download) {
+            Ok(None) => self.line("done".into()),
+            Ok(Some(file)) => {
+                let Some(mut line) = self.line("aborted: the file was not sent completely".into()) else { return };
+                file.on_complete = Some(Box::new(move || line.set_done()));
+                return;
+            }
             // The detail can repeat a part of a payload.
-            Err(problem) if self.matched.route.action.is_of_tenant() => problem.code.name().into(),
-            Err(problem) => format!("{}: {}", problem.code.name(), problem.detail),
-        });
+            Err(problem) if self.matched.route.action.is_of_tenant() => self.line(problem.code.name().into()),
+            Err(problem) => self.line(format!("{}: {}", problem.code.name(), problem.detail)),
+        };
+        drop(line);
+    }
+
+    fn line(&mut self, result: String) -> Option<Line> {
+        let Call { head, principal, from, object, .. } = self.call;
+        let mut line = self.audit.take()?.line(self.matched, head, principal, *from, result);
+        line.object.extend(object.get().map(|about| format!(" ({about})")));
+        Some(line)
     }
 }
 
 impl Drop for Entry<'_> {
     fn drop(&mut self) {
-        let Call { head, principal, from, object, .. } = self.call;
-        let result = self.result.as_deref().unwrap_or("unknown: the client has disconnected");
-        let line = Line { principal, from: *from, about: object.get().map(String::as_str), result };
-        self.audit.write(self.matched, head, &line);
+        drop(self.line("unknown: the client has disconnected".into()));
     }
 }
 
-/// What a line says beside the request itself.
-struct Line<'a> {
-    principal: &'a Principal,
-    from: Source,
-    /// More about the object.
-    about: Option<&'a str>,
-    result: &'a str,
+/// A line of the trail, which is written when it is dropped.
+struct Line {
+    /// The node and the target of an event. `None`: the request is about a tenant, and is only logged.
+    event: Option<(Node, String)>,
+    who: Arc<str>,
+    from: String,
+    action: String,
+    tenant: String,
+    object: String,
+    result: String,
+}
+
+impl Line {
+    fn set_done(&mut self) {
+        self.result = "done".into();
+    }
+}
+
+impl Drop for Line {
+    fn drop(&mut self) {
+        let (who, from, action, result) = (&*self.who, &*self.from, &*self.action, &*self.result);
+        let (tenant, object) = (&*self.tenant, &*self.object);
+        match &self.event {
+            Some((node, target)) => {
+                let action = AdminAction { who, from, action, target, result };
+                node.tell_action_with(&action, &[("tenant", tenant), ("object", object)]);
+            }
+            None => tracing::info!(
+                event = "admin.action",
+                who,
+                from,
+                action,
+                tenant,
+                object,
+                result,
+                "{who} from {from}: {action} in {tenant}: {result}"
+            ),
+        }
+    }
 }
 
 /// Records actions and refusals.
@@ -99,34 +141,22 @@ impl Audit {
 
     /// Begins the entry of a request, if its route is audited.
     pub(crate) fn begin<'a>(&'a self, matched: &'a Matched<'a>, call: &'a Call) -> Option<Entry<'a>> {
-        matched.route.audited.map(|_| Entry { audit: self, matched, call, result: None })
+        matched.route.audited.map(|_| Entry { audit: Some(self), matched, call })
     }
 
-    fn write(&self, matched: &Matched<'_>, head: &Parts, line: &Line<'_>) {
-        let Line { principal, from, about, result } = *line;
+    fn line(&self, matched: &Matched<'_>, head: &Parts, principal: &Principal, from: Source, result: String) -> Line {
         let (kind, named) = (matched.route.audited.unwrap_or_default(), &*matched.parameter);
-        let mut object = format!("{kind} {named}").trim_end().to_owned();
-        object.extend(about.map(|about| format!(" ({about})")));
-        let (who, from) = (&*principal.subject, &*from.to_string());
-        let action = &*format!("{} {}", head.method, head.uri.path());
-        let tenant = if kind == "tenant" { named } else { &*principal.tenant };
-        if matched.route.action.is_of_tenant() {
-            tracing::info!(
-                event = "admin.action",
-                who,
-                from,
-                action,
-                tenant,
-                object,
-                result,
-                "{who} from {from}: {action} in {tenant}: {result}"
-            );
-            return;
-        }
         // A parameter of the path names a member, a tenant or a join token.
         let target = if named.is_empty() { &self.node.identity().node } else { named };
-        let action = AdminAction { who, from, action, target, result };
-        self.node.tell_action_with(&action, &[("tenant", tenant), ("object", &object)]);
+        Line {
+            event: (!matched.route.action.is_of_tenant()).then(|| (self.node.clone(), target.into())),
+            who: principal.subject.clone(),
+            from: from.to_string(),
+            action: format!("{} {}", head.method, head.uri.path()),
+            tenant: if kind == "tenant" { named } else { &*principal.tenant }.into(),
+            object: format!("{kind} {named}").trim_end().into(),
+            result,
+        }
     }
 
     /// Records that a valid token lacks the right to a request.
@@ -147,8 +177,7 @@ impl Audit {
         let tenant = named.as_deref().filter(|_| principal.tenant.is_empty()).unwrap_or(&principal.tenant);
         let (subject, code) = (&*principal.subject, problem.code.name());
         if matched.changes_the_cluster() {
-            let result = &format!("{code}: {}", problem.detail);
-            return self.write(matched, head, &Line { principal: &principal, from, about: None, result });
+            return drop(self.line(matched, head, &principal, from, format!("{code}: {}", problem.detail)));
         }
         let request = format!("{} {}", head.method, head.uri.path());
         let needed = &problem.detail;

@@ -172,8 +172,8 @@ impl Edge {
     /// Runs a handler, and writes its audit line. A panic ends this request and no other.
     async fn run(&self, matched: &Matched<'_>, call: &Call, serving: Serving<'_>) -> ApiResult<Reply> {
         let entry = self.audit.begin(matched, call);
-        let outcome = catch_panic(AssertUnwindSafe(serving)).await;
-        entry.into_iter().for_each(|entry| entry.end(&outcome));
+        let mut outcome = catch_panic(AssertUnwindSafe(serving)).await;
+        entry.into_iter().for_each(|entry| entry.end(&mut outcome));
         outcome
     }
 }

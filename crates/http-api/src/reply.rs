@@ -203,6 +203,11 @@ impl Reply {
         answer
     }
 
+    /// Returns the body, if it is a file that is sent after the handler has returned.
+    pub(crate) fn download(&mut self) -> Option<&mut Pieces> {
+        self.rare.as_mut()?.pieces.as_mut().filter(|pieces| pieces.left.is_some())
+    }
+
     fn rare(&mut self) -> &mut Rare {
         self.rare.get_or_insert_default()
     }

@@ -115,7 +115,7 @@ impl Streams {
             }
             drop(permit);
         });
-        Ok(Reply::stream(form, Pieces { left: None, pieces, held: None }))
+        Ok(Reply::stream(form, Pieces { left: None, pieces, held: None, on_complete: None }))
     }
 
     /// Completes when the token of `call` no longer gives its principal. The client then connects with a new one.

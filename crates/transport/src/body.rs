@@ -59,6 +59,8 @@ pub struct Pieces {
     pub pieces: Receiver<std::io::Result<Bytes>>,
     /// A value that is dropped after the body has been sent.
     pub held: Option<Box<dyn Any + Send>>,
+    /// Called when the connection takes the last of the `left` bytes. It is only dropped if the body ends earlier.
+    pub on_complete: Option<Box<dyn FnOnce() + Send>>,
 }
 
 /// A part of a body on its way to the connection.
@@ -148,6 +150,7 @@ impl hyper::body::Body for Body {
                 let piece = piece?;
                 if let (Ok(bytes), Some(left)) = (&piece, &mut body.left) {
                     *left = left.saturating_sub(bytes.len() as u64);
+                    body.on_complete.take_if(|_| *left == 0).into_iter().for_each(|on_complete| on_complete());
                 }
                 Some(piece.map(|bytes| Frame::data(bytes.into())))
             }),

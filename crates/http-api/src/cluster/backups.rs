@@ -153,7 +153,7 @@ pub(super) fn send_file(mut file: impl Read + Send + 'static, left: u64) -> Piec
             }
         }
     });
-    Pieces { left: Some(left), pieces, held: None }
+    Pieces { left: Some(left), pieces, held: None, on_complete: None }
 }
 
 fn not_written(cause: &std::io::Error) -> Box<Problem> {

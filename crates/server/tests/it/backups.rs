@@ -91,3 +91,27 @@ async fn damage_does_not_replace_a_good_backup() {
     server.stop().await;
     assert_eq!(files(folder.path()), good);
 }
+
+/// Goal: the audit event of a download says whether the whole file was sent. Method: the backup is larger than the
+/// buffers of a connection, and the first client leaves after the head of the response.
+#[tokio::test]
+async fn an_aborted_backup_is_not_audited_as_done() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let mut settings = settings_in(folder.path());
+    (settings.limits.body_bytes_max, settings.limits.payload_bytes_max) = (2 << 20, 1 << 20);
+    let server = Running::start(settings).await;
+    let client = server.client();
+    for _ in 0..24 {
+        client.create(json!({"command": "mail", "payload": "x".repeat(1_000_000)})).await;
+    }
+    let mut connection = client.connect().await;
+    connection.write(&client.request("GET", "/cluster/snapshot", None)).await;
+    connection.until("200 OK").await;
+    drop(connection);
+    let events = async || client.get("/cluster/events?type=admin.action").await.text();
+    let aborted = until("the download is audited", events, |all| all.contains("GET /cluster/snapshot")).await;
+    assert!(aborted.contains("aborted: the file was not sent completely") && !aborted.contains("done"), "{aborted}");
+    assert_eq!(client.get("/cluster/snapshot").await.status, 200);
+    assert!(events().await.contains(r#""result":"done""#));
+    server.stop().await;
+}
