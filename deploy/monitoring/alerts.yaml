@@ -113,6 +113,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "a limit of a shard refuses new work: codeq status names it, and codeq usage shows which tenant has reached it"
+      - alert: CodeqQuotaReached
+        expr: max by (job) (codeq_alarms{kind="quota-reached"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a quota keeps refusing a tenant: codeq status names it, and codeq usage shows what fills it"
       - alert: CodeqDiskFilling
         expr: predict_linear(codeq_disk_free_bytes[1h], 6 * 3600) < 0 and codeq_disk_free_bytes / codeq_disk_size_bytes < 0.4
         for: 15m

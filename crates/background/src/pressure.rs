@@ -144,6 +144,7 @@ impl Duty for PressureWatch {
             let has_changed = self.run_once().await;
             self.maybe_renew_account(has_changed).await;
             self.check_limits();
+            self.shards.node().set_alarm(AlarmKind::QuotaReached, self.shards.quota_alarm());
             tokio::time::sleep(if has_changed { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
         }
     }

@@ -189,10 +189,11 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         Rejection::ByteQuota { most } => quota_exceeded(&format!("{most} bytes of payloads (maxBytes)")),
         Rejection::StorageQuota { most } => {
             let detail = format!(
-                "the tenant has reached its quota of {most} stored bytes in this shard, which includes ended tasks; \
-                 `codeq usage` shows what takes the most. For live tasks, let workers finish them. For ended ones, \
-                 wait for their retention, or run `codeq task cleanup --older-than 0s`, which deletes them with their \
-                 results"
+                "the tenant has reached its quota of {most} stored bytes in this shard, which includes ended tasks \
+                 and values; `codeq usage` shows what takes the most. For live tasks, let workers finish them. For \
+                 ended ones, wait for their retention, or run `codeq task cleanup --older-than 0s`, which deletes \
+                 them with their results. For values, such as the results of Celery, wait for their expiry, or run \
+                 `codeq value cleanup --older-than 0s`, which also deletes unread ones"
             );
             Problem::new(Code::QuotaExceeded, detail).retry_after(5_000)
         }

@@ -35,6 +35,7 @@ pub mod lookup;
 pub mod multi_submit;
 pub mod operations;
 pub mod queries;
+mod quota_refusals;
 pub mod reading;
 pub mod shards;
 pub mod spread;

@@ -14,9 +14,10 @@ use queue::{Edition, Op, Outcome, QueueMachine, Rejection, TaskId, codec};
 
 use crate::admission::{Admission, Refusal};
 use crate::epochs::Epochs;
-use crate::error::{LegacyErrorText, task_not_found, unavailable};
+use crate::error::{LegacyErrorText, rejected, task_not_found, unavailable};
 use crate::operations::Proposal;
 use crate::queries::{self, Question};
+use crate::quota_refusals::QuotaRefusals;
 use crate::spread::{SpreadQueue, SpreadQueues};
 
 /// A node of the cluster that replicates the queues.
@@ -34,6 +35,7 @@ pub struct Shards {
     epochs: Arc<Epochs>,
     spread: Arc<SpreadQueues>,
     admission: Admission,
+    quota_refusals: Arc<QuotaRefusals>,
     clock: Clock,
     propose_timeout: Millis,
 }
@@ -68,6 +70,7 @@ impl Shards {
         let Knowledge { epochs, spread } = knowledge;
         Shards {
             admission: Admission::new(node.clone()),
+            quota_refusals: Arc::default(),
             node,
             lane: None,
             epochs,
@@ -199,6 +202,17 @@ impl Shards {
         &self.admission
     }
 
+    /// Returns the text of the alarm `quota-reached`, if a quota keeps refusing the requests of this node.
+    pub fn quota_alarm(&self) -> Option<String> {
+        self.quota_refusals.alarm(self.monotonic())
+    }
+
+    /// Returns the problem for a rejection that the service has foreseen without a proposal.
+    pub(crate) fn refuse(&self, tenant: &str, rejection: &Rejection) -> Box<Problem> {
+        self.quota_refusals.record(tenant, rejection, || self.monotonic());
+        rejected(rejection, LegacyErrorText::Tasks, None)
+    }
+
     /// Checks a demand for which there is no operation yet. [`Shards::submit`] checks that of each operation.
     ///
     /// # Errors
@@ -284,7 +298,17 @@ impl Shards {
         operations: Operations,
         wait: Option<Millis>,
     ) -> impl Future<Output = Result<(Position, Vec<Outcome>), Unavailable>> + use<> {
-        self.node.submit(shard, operations, wait, self.lane)
+        // The operations of a client's request have one tenant.
+        let tenant: Option<Box<str>> = operations.iter().find_map(codec::tenant).map(Into::into);
+        let (refusals, clock) = (self.quota_refusals.clone(), self.clock.clone());
+        self.node.submit(shard, operations, wait, self.lane).inspect(move |submitted| {
+            let (Some(tenant), Ok((_, outcomes))) = (tenant, submitted) else { return };
+            for outcome in outcomes {
+                if let Outcome::Rejected(rejection) = outcome {
+                    refusals.record(&tenant, rejection, || clock.monotonic());
+                }
+            }
+        })
     }
 
     /// Reads the state of a shard.

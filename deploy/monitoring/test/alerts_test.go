@@ -213,6 +213,7 @@ func TestAlerts(t *testing.T) {
 		{"a webhook has failed", stage{5, withWebhook("failure"), nil}, []string{`CodeqWebhooksFailing{command="mail", job="queues"}`}},
 		{"a webhook failed long ago", stage{20, withWebhook("failure"), nil}, nil},
 		{"webhooks keep failing", stage{20, withWebhook("failure"), failures}, []string{`CodeqWebhooksFailing{command="mail", job="queues"}`}},
+		{"a quota keeps refusing", stage{10, all, alarm("quota-reached")}, []string{`CodeqQuotaReached{job="queues"}`}},
 		{"an issuer is away", stage{10, all, alarm("keys-away")}, []string{`CodeqIssuerKeysAway{job="queues"}`}},
 		{"a certificate has a month left", stage{1, withCertificate(30), nil}, nil},
 		{"a certificate has hours left", stage{1, withCertificate(0.5), nil}, []string{

@@ -61,6 +61,8 @@ pub enum AlarmKind {
     ReplicasDiffer = 20,
     /// A limit of the program has refused new work for some time.
     LimitReached = 21,
+    /// The quota of a tenant has refused requests to the member for some time.
+    QuotaReached = 22,
 }
 
 impl AlarmKind {
@@ -87,6 +89,7 @@ impl AlarmKind {
         AlarmKind::Stalling,
         AlarmKind::ReplicasDiffer,
         AlarmKind::LimitReached,
+        AlarmKind::QuotaReached,
     ];
 
     /// Name of the alarm in the API and in events.
@@ -113,6 +116,7 @@ impl AlarmKind {
             AlarmKind::Stalling => "node-stalling",
             AlarmKind::ReplicasDiffer => "replicas-differ",
             AlarmKind::LimitReached => "limit-reached",
+            AlarmKind::QuotaReached => "quota-reached",
         }
     }
 

@@ -1,11 +1,12 @@
 //! What could fill the memory or the disk, and what continues while they are full.
 
+use base::Millis;
 use cluster::Room;
 use harness::until;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Response, text};
-use crate::server::{Running, settings, settings_in};
+use crate::server::{Running, settings, settings_in, settings_with_clock};
 
 async fn create_tasks(client: &Client, count: usize, payload_bytes: usize) {
     for _ in 0..count {
@@ -328,5 +329,31 @@ async fn a_full_disk_accepts_only_small_results() {
     assert_eq!(answer.problem(507, "no_space")["definite"], true);
     server.node().reserve(0, total);
     client.post(&path, json!({"status": "COMPLETED", "result": {"a": 1}})).await.expect(200);
+    server.stop().await;
+}
+
+/// Goal: a quota that values have filled names their cleanup. When it keeps refusing, an alarm names the tenant, until
+/// the refusals have ended.
+#[tokio::test]
+async fn a_quota_that_keeps_refusing_raises_an_alarm() {
+    let (settings, clock) = settings_with_clock();
+    let server = Running::start(settings).await;
+    let (operator, client) = (server.client(), server.client().header("Codeq-Tenant", "acme"));
+    put(&operator, "/v1/codeq/tenants/acme/storage", json!({"maxBytes": 2_000})).await.expect(200);
+    let value = |key| json!({"key": key, "value": "x".repeat(4_000), "ttlSeconds": 3_600});
+    client.post("/values/put", value("a")).await.expect(200);
+    let refused = client.post("/values/put", value("b")).await.problem(429, "quota_exceeded");
+    assert!(text(&refused, "detail").contains("`codeq value cleanup --older-than 0s`"), "{refused}");
+    clock.advance(Millis(10_000));
+    let task = json!({"command": "mail", "payload": 1});
+    client.post("/tasks", task.clone()).await.problem(429, "quota_exceeded");
+    operator.until_alarm("quota-reached", true).await;
+    let status = operator.get("/cluster/status").await.text();
+    assert!(status.contains("the quota of stored bytes keeps refusing the tenant acme"), "{status}");
+
+    client.post("/admin/values/cleanup", json!({"olderThanSeconds": 0})).await.expect(200);
+    client.create(task).await;
+    clock.advance(Millis(30_000));
+    operator.until_alarm("quota-reached", false).await;
     server.stop().await;
 }

@@ -217,12 +217,12 @@ impl Admission<'_> {
             let shard = self.parts[indexes[0]].shard;
             let question = queries::refusal(self.caller.tenant().clone(), of_queues);
             if let (_, Some(rejection)) = shards.read(shard, question, Freshness::STALE).await? {
-                return Err(refusal(&rejection));
+                return Err(shards.refuse(self.caller.tenant(), &rejection));
             }
             if !self.waits_for_room {
                 let (_, quota) =
                     shards.read(shard, queries::quota(self.caller.tenant().clone()), Freshness::STALE).await?;
-                quota.check_task().map_err(|rejection| refusal(&rejection))?;
+                quota.check_task().map_err(|rejection| shards.refuse(self.caller.tenant(), &rejection))?;
             }
             let question = queries::queue(self.caller.tenant().clone(), command.into());
             let (_, queue) = shards.read(shard, question, Freshness::STALE).await?;
