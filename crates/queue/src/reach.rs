@@ -109,7 +109,8 @@ impl References<'_> {
                 | CallbackOp::Retry { .. }
                 | CallbackOp::Adopt
                 | CallbackOp::Keep { .. }
-                | CallbackOp::Restart(_),
+                | CallbackOp::Restart(_)
+                | CallbackOp::Remove(_),
             )
             | Op::Schedule(
                 ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_) | ScheduleOp::Pause { .. } | ScheduleOp::Remove(_),

@@ -890,7 +890,8 @@ impl World {
                     return self.apply(&Op::Callback(retry), joined);
                 }
                 if *how == 4 {
-                    return self.apply(&Op::Callback(CallbackOp::Restart(id)), joined);
+                    let change = if *late { CallbackOp::Remove } else { CallbackOp::Restart };
+                    return self.apply(&Op::Callback(change(id)), joined);
                 }
                 let ended = self.shard.history(callback.task).filter(|view| view.ended_at.is_some());
                 if let Some(view) = ended.as_ref().filter(|_| *how > 4) {

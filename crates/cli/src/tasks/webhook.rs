@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use api::v1::resources::Callback;
 use clap::{Args, Subcommand, ValueEnum};
 use client::{AnyRequest, Repeat};
+use serde_json::json;
 
 use crate::output::table::cells;
 use crate::tasks::call::{CallArgs, call};
@@ -21,6 +22,10 @@ pub(crate) enum WebhookCommand {
     /// Send the results of ended tasks to their webhooks again.
     #[command(after_help = "Example:\n  codeq webhook redeliver 0192f3c4-…\n  codeq webhook redeliver --state failed")]
     Redeliver(RedeliverArgs),
+    /// Delete subscriptions, and results that wait for delivery or could not be delivered. The tasks stay.
+    #[command(after_help = "Example:\n  codeq webhook purge --url-prefix https://old.example/\n  \
+                            codeq webhook purge --all --dry-run")]
+    Purge(PurgeArgs),
     /// Show the secret that signs the webhooks of your tenant.
     #[command(after_help = "Example:\n  codeq webhook secret --field secret")]
     Secret(CallArgs),
@@ -94,6 +99,21 @@ pub(crate) struct RedeliverArgs {
     call: CallArgs,
 }
 
+#[derive(Args)]
+pub(crate) struct PurgeArgs {
+    /// Only URLs that begin with this text.
+    #[arg(long, value_name = "TEXT", required_unless_present = "all", conflicts_with = "all")]
+    url_prefix: Option<String>,
+    /// Delete them for all URLs.
+    #[arg(long)]
+    all: bool,
+    /// Only count what would be deleted.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    call: CallArgs,
+}
+
 pub(crate) fn run(command: &WebhookCommand) -> ExitCode {
     match command {
         WebhookCommand::List(args) => call(&args.call.endpoint, |client| async move {
@@ -112,6 +132,11 @@ pub(crate) fn run(command: &WebhookCommand) -> ExitCode {
                 limit: args.page.limit,
             };
             list.print(&client, args.call.format(), row).await
+        }),
+        WebhookCommand::Purge(args) => call(&args.call.endpoint, |client| async move {
+            let body = json!({ "urlPrefix": args.url_prefix, "all": args.all, "dryRun": args.dry_run }).to_string();
+            args.call.print(&client.send(AnyRequest::post("/v1/codeq/webhooks/purge", body, Repeat::Always)).await?);
+            Ok(())
         }),
         WebhookCommand::Secret(args) => call(&args.endpoint, |client| async move {
             args.print(&client.send(AnyRequest::post("/v1/codeq/webhooks/secret", "{}", Repeat::Always)).await?);

@@ -6,6 +6,7 @@ use std::sync::mpsc;
 
 use crate::cluster::stop;
 use crate::process::{Codeq, Signal, eventually, ready, request};
+use crate::task::MemoryServer;
 use crate::three::Three;
 use crate::vocabulary::words;
 
@@ -66,4 +67,42 @@ fn a_waiting_result_survives_the_leader_and_is_sent_again() {
     assert_eq!(redeliver(&format!("--state failed --url-prefix {url}")), "1");
     assert_eq!(calls.iter().filter(|body| body.contains(&id)).count(), 3);
     stop(nodes);
+}
+
+/// Goal: a purge deletes the waiting calls, the failed ones and the subscriptions of its tenant in all shards, and
+/// keeps the tasks. It needs a condition.
+#[test]
+fn a_purge_deletes_calls_and_subscriptions() {
+    let server = MemoryServer::start(&words("--shards 4 --webhook-targets 127.0.0.1/32"));
+    let post = |path: &str, body: &str| request(&server.url()[7..], path, None, Some(body)).expect("it answers");
+    let (url, calls) = receiver([410, 503, 503]);
+    let tasks = [("mail", "default"), ("print", "default"), ("mail", "acme")].map(|(queue, tenant)| {
+        let id = server.line(&format!("task create {queue} 1 --webhook {url}/{queue} --tenant {tenant} --field id"));
+        server.line(&format!("task cancel {id} --tenant {tenant}"));
+        calls.recv().expect("it is called");
+        id
+    });
+    for path in ["mail", "other"] {
+        let body = format!(r#"{{"callbackUrl":"{url}/{path}","eventTypes":["unused"]}}"#);
+        assert_eq!(post("/v1/codeq/workers/subscriptions", &body).status, 200);
+    }
+    eventually("a call has failed", || server.line("webhook list --state failed").contains("mail").then_some(()));
+    for (body, code) in [
+        ("{}", "confirmation_required"),
+        (r#"{"urlPrefix":null}"#, "confirmation_required"),
+        (r#"{"urlPrefix":""}"#, "invalid_field"),
+        (r#"{"urlPrefix":"h","all":true}"#, "invalid_field"),
+    ] {
+        assert_eq!(post("/v1/codeq/webhooks/purge", body).json()["code"], code, "{body}");
+    }
+    assert_eq!(server.run(&words("webhook purge")).status, Some(2));
+    let purge = |flags: &str| {
+        let purged = server.json(&words(&format!("webhook purge {flags}")));
+        ["calls", "subscriptions"].map(|name| purged[name].as_u64().expect("a count"))
+    };
+    assert_eq!(purge("--all --dry-run"), [2, 2]);
+    assert_eq!(purge(&format!("--url-prefix {url}/mail")), [1, 1]);
+    assert_eq!([purge("--all"), purge("--all"), purge("--all --tenant acme")], [[1, 1], [0, 0], [1, 0]]);
+    assert_eq!(server.state(tasks[1].trim()), "CANCELLED");
+    server.stop();
 }

@@ -2,7 +2,9 @@
 
 use api::ApiResult;
 use api::v1::NoBody;
-use api::v1::resources::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
+use api::v1::resources::{
+    Callback, CallbackPage, PurgeWebhooksBody, RedeliverBody, Redelivered, WebhookSecret, WebhooksPurged,
+};
 use auth::Action;
 use hyper::Method;
 use service::callbacks::{CallbackFilter, Callbacks};
@@ -34,6 +36,14 @@ pub(crate) fn routes() -> Vec<Route> {
         .audited("webhooks")
         .may_take::<RedeliverBody<'_>>()
         .returns::<Redelivered>(200),
+        Route::new(Method::POST, "/v1/codeq/webhooks/purge", Action::Administer, |ctx, call, _| {
+            Box::pin(purge(&ctx.service.callbacks, call))
+        })
+        .named("purgeWebhooks", "Delete subscriptions, and results that wait for their webhook or have failed")
+        .destructive()
+        .audited("webhooks")
+        .takes::<PurgeWebhooksBody<'_>>()
+        .returns::<WebhooksPurged>(200),
         // Not a GET, which the read-only roles could use.
         Route::new(Method::POST, "/v1/codeq/webhooks/secret", Action::Administer, |ctx, call, _| {
             Box::pin(async move { secret(&ctx.service.callbacks, call) })
@@ -54,6 +64,11 @@ fn secret(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
 async fn redeliver_many(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
     check_parameters(call)?;
     Ok(Reply::of(200, &callbacks.redeliver_many(call.caller(), &call.json()?).await?))
+}
+
+async fn purge(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
+    check_parameters(call)?;
+    Ok(Reply::of(200, &callbacks.purge(call.caller(), &call.json()?).await?))
 }
 
 async fn redeliver(callbacks: &Callbacks, call: &Call, id: &str) -> ApiResult<Reply> {

@@ -2,7 +2,8 @@
 //!
 //! The entry that ends a task with a webhook also records its callback. The leader of the shard sends it. It records
 //! the outcome of each try as an operation, so that a new leader continues where the previous one stopped. A callback
-//! leaves the state when it was delivered, when a client deletes its task, or when further callbacks have failed since.
+//! leaves the state when it was delivered, when a client deletes it or its task, or when further callbacks have failed
+//! since.
 //!
 //! A callback that waits outlives the retention time of its task: it holds the task's slice until the leader has copied
 //! the result into it ([`CallbackOp::Keep`]).
@@ -267,6 +268,7 @@ impl Callbacks {
                 let (row, due) = (self.next_row.expect("the shard has a callback"), ctx.clocks.lease);
                 self.announce(Callback { tries: 0, due, error: Arc::default(), has_failed: false, row, ..known }, ctx);
             }
+            CallbackOp::Remove(id) => drop(self.remove(*id).ok_or(Rejection::NoCallback)?),
         }
         Ok(Outcome::Done)
     }

@@ -68,6 +68,7 @@ const ADOPT: u8 = 5;
 const KEEP: u8 = 6;
 const RESTART: u8 = 7;
 const RESEND_FROM_SLICE: u8 = 8;
+const REMOVE: u8 = 9;
 
 impl<'a> CallbackOp<'a> {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -108,6 +109,10 @@ impl<'a> CallbackOp<'a> {
                 bytes.put_u8(RESTART);
                 put_id(id, bytes);
             }
+            CallbackOp::Remove(id) => {
+                bytes.put_u8(REMOVE);
+                put_id(id, bytes);
+            }
         }
     }
 
@@ -139,6 +144,7 @@ impl<'a> CallbackOp<'a> {
             }),
             KEEP => CallbackOp::Keep { id, record: r.bytes()? },
             RESTART => CallbackOp::Restart(id),
+            REMOVE => CallbackOp::Remove(id),
             _ => return Err(Malformed),
         })
     }

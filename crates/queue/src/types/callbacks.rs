@@ -100,6 +100,8 @@ pub enum CallbackOp<'a> {
     },
     /// Makes a waiting or failed callback due now, with all its tries.
     Restart(CallbackId),
+    /// Deletes a waiting or failed callback.
+    Remove(CallbackId),
 }
 
 /// The end of a callback. The operation carries the task's record, because the record is in the checkpoint and not in

@@ -252,6 +252,7 @@ impl Op<'_> {
     pub fn edition(&self) -> Edition {
         match self {
             Op::Adopt(edition) => *edition,
+            Op::Callback(CallbackOp::Remove(_)) => Edition::V7,
             _ => Edition::V6,
         }
     }

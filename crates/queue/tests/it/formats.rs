@@ -388,6 +388,7 @@ fn operations() {
         Op::Callback(CallbackOp::Adopt),
         Op::Callback(CallbackOp::Keep { id: callback, record: b"record" }),
         Op::Callback(CallbackOp::Restart(callback)),
+        Op::Callback(CallbackOp::Remove(callback)),
         Op::Subscription(SubscriptionOp::Add(Subscribe {
             id: [7; 16],
             tenant: "acme",

@@ -129,6 +129,7 @@ pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Admin, "POST /v1/codeq/tasks/{id}/redeliver"),
     (Admin, "GET /v1/codeq/webhooks"),
     (Admin, "POST /v1/codeq/webhooks/redeliver"),
+    (Admin, "POST /v1/codeq/webhooks/purge"),
     (Admin, "POST /v1/codeq/webhooks/secret"),
     (Admin, "POST /v1/codeq/tasks/import"),
     (Admin, "POST /v1/codeq/dlq/purge"),

@@ -40,7 +40,8 @@ pub(super) fn remedy(kind: Kind) -> (&'static str, &'static str) {
         ),
         Kind::Webhooks => (
             "subscriptions and calls of webhooks",
-            "wait for their delivery or their expiry; `codeq webhook list` shows the calls and their errors",
+            "wait for their delivery or their expiry, or run `codeq webhook purge --all`, which deletes the \
+             subscriptions and the undelivered calls. `codeq webhook list` shows the calls and their errors",
         ),
     }
 }

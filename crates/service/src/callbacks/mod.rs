@@ -1,5 +1,7 @@
 //! Callbacks: the results of tasks on their way to webhooks.
 
+mod purge;
+
 use std::sync::Arc;
 
 use api::v1::resources::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
@@ -30,13 +32,13 @@ use crate::{find, operations, queries};
 const PENDING: &str = "PENDING";
 const FAILED: &str = "FAILED";
 
-/// Number of callbacks that a redelivery by filter restarts in one entry.
-const RESTARTS_PER_ENTRY: usize = 500;
+/// Number of operations of a redelivery by filter, or of a purge, in one entry.
+const CHANGES_PER_ENTRY: usize = 500;
 
 /// Number of callbacks of a deleted task among which a redelivery takes the latest.
 const ENDINGS_MAX: usize = 100;
 
-/// Lists and repeats the calls of webhooks.
+/// Lists, repeats and deletes the calls of webhooks.
 pub struct Callbacks {
     shards: Shards,
     webhooks: WebhookGate,
@@ -100,16 +102,33 @@ impl Callbacks {
             ("finishedBefore", body.finished_before.as_deref()),
         ];
         conditions.into_iter().try_for_each(|(name, value)| value.map_or(Ok(()), |value| filter.add(name, value)))?;
+        let (matched, redelivered) =
+            self.change_all(filter.of(caller), CallbackOp::Restart, body.dry_run == Some(true)).await?;
+        Ok(Redelivered { matched, redelivered })
+    }
+
+    /// Proposes `change` for the callbacks of all shards that meet the conditions. Returns how many have met them, and
+    /// how many have changed. The others were delivered meanwhile.
+    async fn change_all(
+        &self,
+        mut of: CallbacksOf,
+        change: fn(CallbackId) -> CallbackOp<'static>,
+        is_dry_run: bool,
+    ) -> ApiResult<(u64, u64)> {
         self.shards.check_running()?;
-        let mut of = CallbacksOf { limit: RESTARTS_PER_ENTRY, ..filter.of(caller) };
-        let mut counts = Redelivered::default();
+        of.limit = CHANGES_PER_ENTRY;
+        let (mut matched, mut changed) = (0, 0);
         for shard in self.shards.all() {
             loop {
                 let question = queries::callbacks(of.clone());
                 let (_, page) = self.shards.read(shard, question, Freshness::Linearizable).await?;
-                counts.matched += page.found.len() as u64;
-                if body.dry_run != Some(true) && !page.found.is_empty() {
-                    counts.redelivered += self.restart(shard, &page.found).await?;
+                matched += page.found.len() as u64;
+                let mut changes = MultiSubmit::default();
+                for callback in page.found.iter().filter(|_| !is_dry_run) {
+                    changes.push(shard, &operations::callback(change(callback.id())));
+                }
+                for item in changes.submit(&self.shards).await?.items {
+                    changed += u64::from(item?.1.is_ok());
                 }
                 of.from = page.next;
                 if of.from.is_none() {
@@ -117,17 +136,7 @@ impl Callbacks {
                 }
             }
         }
-        Ok(counts)
-    }
-
-    /// Returns how many callbacks have restarted. The others were delivered meanwhile.
-    async fn restart(&self, shard: ShardId, callbacks: &[queue::webhooks::Callback]) -> ApiResult<u64> {
-        let mut restarts = MultiSubmit::default();
-        for callback in callbacks {
-            restarts.push(shard, &operations::callback(CallbackOp::Restart(callback.id())));
-        }
-        let items = restarts.submit(&self.shards).await?.items;
-        items.into_iter().map(|item| item.map(|(_, outcome)| u64::from(outcome.is_ok()))).sum()
+        Ok((matched, changed))
     }
 
     /// Restarts the last callback of a task, or that of its `ending`. Returns `None` if the shard has none.

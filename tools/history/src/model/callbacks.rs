@@ -75,13 +75,15 @@ impl<'a> Model<'a> {
             CallbackOp::Retry { id, .. }
             | CallbackOp::End(CallbackEnd { id, .. })
             | CallbackOp::Keep { id, .. }
-            | CallbackOp::Restart(id) => (id.task.0, id.ending),
+            | CallbackOp::Restart(id)
+            | CallbackOp::Remove(id) => (id.task.0, id.ending),
             CallbackOp::Resend(_) => panic!("the model does not repeat callbacks"),
         };
         let callbacks = self.callbacks.as_mut().ok_or(Rejection::NoCallback)?;
         let callback = callbacks.get_mut(&id).ok_or(Rejection::NoCallback)?;
         match (op, callback.tries) {
             (CallbackOp::Restart(_), _) => (callback.tries, callback.expires) = (Some(0), None),
+            (CallbackOp::Remove(_), _) => drop(callbacks.remove(&id)),
             (_, None) => return Err(Rejection::NoCallback),
             (CallbackOp::Retry { tries: known, .. }, Some(tries)) if *known == tries => {
                 callback.tries = Some(tries + 1);

@@ -79,6 +79,32 @@ pub struct Redelivered {
     pub redelivered: u64,
 }
 
+json_object! {
+    /// Selects the calls and the subscriptions of webhooks that are deleted.
+    #[schemars(rename = "PurgeWebhooks", deny_unknown_fields)]
+    pub struct PurgeWebhooksBody<'a> {
+        /// Only URLs that begin with this text.
+        url_prefix: Text<'a> = "urlPrefix",
+        /// All URLs. Required without `urlPrefix`.
+        all: bool = "all",
+        /// Only count them.
+        dry_run: bool = "dryRun",
+        ..unknown
+    }
+}
+
+/// The outcome of a purge of webhooks.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct WebhooksPurged {
+    /// The number of results that waited for their delivery, or had failed.
+    pub calls: u64,
+    /// The number of subscriptions.
+    pub subscriptions: u64,
+    /// Whether they were only counted.
+    pub dry_run: bool,
+}
+
 /// The secret that signs only the calls of one tenant.
 #[derive(Clone, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

@@ -21,7 +21,9 @@ pub use batches::{
     BatchResultPage, BatchTaskPage,
 };
 pub use bulk::{CancelMany, Lenient, Operation, OperationHold, OperationPage, PurgeDead, PurgeQueue, RedriveMany};
-pub use callbacks::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
+pub use callbacks::{
+    Callback, CallbackPage, PurgeWebhooksBody, RedeliverBody, Redelivered, WebhookSecret, WebhooksPurged,
+};
 pub use events::{Actor, Gap, History, HistoryEntry, QueueActor, QueueEvent, TaskEnd, TaskEvent};
 pub use lists::{CleanedUp, DeadGroup, DeadGroups, ErrorVariant, TaskAndResult, TaskPage};
 pub use logs::{AttemptLog, TaskLogs};
