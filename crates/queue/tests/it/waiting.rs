@@ -230,7 +230,7 @@ fn each_form_of_a_claim_waits() {
 fn after_crashes(crashes: usize, adopts: bool) -> Line {
     let mut line = Line { shard: Shard::new(0), waiting: Vec::new(), leases: Vec::new() };
     line.apply(&if adopts { Op::Adopt(Edition::V7) } else { Op::AdoptRules { is_from_0_4: false } });
-    (0..30).for_each(|_| drop(line.apply(&create("a"))));
+    line.shard.apply_all(&vec![create("a"); 30]);
     for _ in 0..crashes {
         for instance in 0..30 {
             line.apply(&Op::Claim(Claim {

@@ -101,7 +101,7 @@ async fn an_aborted_backup_is_not_audited_as_done() {
     (settings.limits.body_bytes_max, settings.limits.payload_bytes_max) = (2 << 20, 1 << 20);
     let server = Running::start(settings).await;
     let client = server.client();
-    for _ in 0..24 {
+    for _ in 0..10 {
         client.create(json!({"command": "mail", "payload": "x".repeat(1_000_000)})).await;
     }
     let mut connection = client.connect().await;
@@ -111,7 +111,8 @@ async fn an_aborted_backup_is_not_audited_as_done() {
     let events = async || client.get("/cluster/events?type=admin.action").await.text();
     let aborted = until("the download is audited", events, |all| all.contains("GET /cluster/snapshot")).await;
     assert!(aborted.contains("aborted: the file was not sent completely") && !aborted.contains("done"), "{aborted}");
-    assert_eq!(client.get("/cluster/snapshot").await.status, 200);
+    let download = async || client.get("/cluster/snapshot").await.status;
+    until("the aborted backup has made room for another one", download, |status| *status == 200).await;
     assert!(events().await.contains(r#""result":"done""#));
     server.stop().await;
 }

@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 use crate::client::{Client, text};
 use crate::server::{Running, settings};
 
-/// A server with a leased task and a ready one. It remembers the number of log entries, which refused requests must not
-/// change.
+/// A server with a leased task and a ready one. It remembers the number of operations in the log, which refused
+/// requests must not change.
 struct Target {
     server: Running,
     client: Client,
     /// The leased task.
     id: String,
-    entries: f64,
+    operations: f64,
 }
 
-const ENTRIES: &str = "codeq_log_entries_total";
+const PROPOSED: &str = "codeq_wal_batch_operations_sum";
 
 impl Target {
     async fn start(settings: config::settings::Settings) -> Target {
@@ -27,8 +27,8 @@ impl Target {
         let id = client.create(json!({"command": "mail", "payload": 1})).await;
         client.create(json!({"command": "mail", "payload": 1})).await;
         client.post("/tasks/claim", json!({})).await.expect(200);
-        let entries = client.metric(ENTRIES).await;
-        Target { server, client, id, entries }
+        let operations = client.metric(PROPOSED).await;
+        Target { server, client, id, operations }
     }
 
     /// Paths in these tests contain `{id}` for the id of the leased task.
@@ -39,7 +39,7 @@ impl Target {
 
     async fn stop(self) {
         assert_eq!(self.client.depths("mail").await, [1, 0, 1, 0]);
-        assert_eq!(self.client.metric(ENTRIES).await, self.entries, "nothing was written");
+        assert_eq!(self.client.metric(PROPOSED).await, self.operations, "nothing was written");
         assert_eq!(self.client.get("/livez").await.status, 200);
         self.server.stop().await;
     }
@@ -228,8 +228,8 @@ async fn malformed_bodies_are_refused() {
     let twice = br#"{"command":"mail","payload":1,"command":"other","payload":{"last":true}}"#;
     assert_eq!(target.post("/tasks", twice).await.expect(202)["payload"], json!({"last": true}));
     assert_eq!(target.client.depths("other").await, [3, 0, 0, 0]);
-    let entries = target.entries + 3.0;
-    Target { entries, ..target }.stop().await;
+    let operations = target.operations + 3.0;
+    Target { operations, ..target }.stop().await;
 }
 
 /// Goal: a value out of range is refused with the code of its field.
@@ -318,7 +318,7 @@ async fn values_out_of_range_are_refused() {
         (("/tasks/{id}/redrive", json!({"delaySeconds": -1})), 400, "invalid_delay", Some("delaySeconds")),
         (("/tasks/{id}/redrive", json!({"delaySeconds": 1e300})), 400, "invalid_delay", Some("delaySeconds")),
     ];
-    let entries = target.client.metric(ENTRIES).await;
+    let operations = target.client.metric(PROPOSED).await;
     let mut lost = 0.0;
     for ((path, body), status, code, field) in table {
         let problem = target.post(path, body.to_string().as_bytes()).await.problem(status, code);
@@ -326,8 +326,8 @@ async fn values_out_of_range_are_refused() {
         // A lost lease is detected when the log entry is applied, so this refusal writes an entry.
         lost += if code == "lease_lost" { 1.0 } else { 0.0 };
     }
-    assert_eq!(target.client.metric(ENTRIES).await - entries, lost);
-    Target { entries: entries + lost, ..target }.stop().await;
+    assert_eq!(target.client.metric(PROPOSED).await - operations, lost);
+    Target { operations: operations + lost, ..target }.stop().await;
 }
 
 /// Goal: a misspelled name is refused with the correct name, in bodies and in queries, and is not ignored.
@@ -601,8 +601,8 @@ async fn large_and_compressed_bodies_are_refused() {
         client.post_text("/tasks", body).await.expect(202);
     }
     assert_eq!(client.depths("other").await, [5, 0, 0, 0]);
-    let entries = target.entries + 5.0;
-    Target { entries, ..target }.stop().await;
+    let operations = target.operations + 5.0;
+    Target { operations, ..target }.stop().await;
 }
 
 /// Goal: a request head over the limits is refused. If the HTTP parser refuses the head, the response has a status and
