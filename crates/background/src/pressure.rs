@@ -156,6 +156,7 @@ impl Duty for PressureWatch {
         loop {
             let has_changed = self.run_once().await;
             self.check_limits();
+            self.shards.node().set_alarm(AlarmKind::QuotaReached, self.shards.quota_alarm());
             let interval = if has_changed { BUSY_INTERVAL } else { IDLE_INTERVAL };
             // Both outcomes begin the next reading.
             let _ = tokio::time::timeout(interval, self.growth.notified()).await;

@@ -252,7 +252,7 @@ impl Op<'_> {
     pub fn edition(&self) -> Edition {
         match self {
             Op::Adopt(edition) => *edition,
-            Op::Discard(Discard { command: Some(_), .. }) => Edition::V7,
+            Op::Discard(Discard { command: Some(_), .. }) | Op::Callback(CallbackOp::Remove(_)) => Edition::V7,
             _ => Edition::V6,
         }
     }
