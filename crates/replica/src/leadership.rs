@@ -195,9 +195,10 @@ impl Leadership {
         self.unsteady.extend(members.into_iter().filter(|member| !member.active).map(|member| (member.id, now.mono)));
     }
 
-    /// Returns the preferred leader of a group, if it is likely to keep the group.
+    /// Returns the preferred leader of a group, if it is likely to keep the group. A group stays while a member receives
+    /// or installs a snapshot, because the next leader would send another one.
     fn balanced_leader(&self, shard: ShardId, progress: &[Progress]) -> Option<u64> {
-        let id = preferred(shard, progress)?;
+        let id = preferred(shard, progress).filter(|_| progress.iter().all(|member| member.snapshot.is_none()))?;
         let is_trusted = !self.avoided.contains(&id) && !self.unsteady.contains_key(&id);
         (is_trusted && is_fit(id, progress, LAG_MAX) && !is_full(id, progress)).then_some(id)
     }
@@ -406,6 +407,15 @@ mod tests {
         }
         assert_eq!(leaders_at(129, true), [Some(2), None]);
         assert_eq!(leaders_at(130, true), [Some(2), Some(3)]);
+    }
+
+    #[test]
+    fn a_group_stays_while_a_member_installs_its_snapshot() {
+        let leader = |snapshot| {
+            let newcomer = Progress { learner: true, replicating: false, snapshot, ..member(4, 0) };
+            Leadership::default().balanced_leader(ShardId(1), &[member(1, 5), member(2, 5), member(3, 5), newcomer])
+        };
+        assert_eq!([Some(Index(5)), None].map(leader), [None, Some(2)]);
     }
 
     #[test]
