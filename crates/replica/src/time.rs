@@ -3,7 +3,7 @@
 //! Health reports carry each member's wall time. A node keeps it as an offset from its own monotonic clock, which no
 //! setting of a wall clock affects. The agreed time is the latest one that the clocks of a majority have reached: with
 //! three voters, the middle one. If the first voters to start disagree, a clock that is far behind the log does not
-//! count.
+//! count, unless the next one is even further ahead of it.
 
 use std::collections::BTreeMap;
 
@@ -121,8 +121,11 @@ impl Agreement {
             // Any of the clocks may have jumped. The monotonic clock continues what was agreed.
             Some(before) => Basis::Settled(before.clamp(known[known.len() - 1], known[0])),
             None => {
-                let earliest = offset(logged, now.mono) - BEHIND_LOG_MAX.0 as i64;
-                let slowest = known[..needed].iter().copied().rfind(|clock| *clock >= earliest).unwrap_or(reached);
+                let (logged, behind_max) = (offset(logged, now.mono), BEHIND_LOG_MAX.0 as i64);
+                let slowest_from = |earliest| known[..needed].iter().copied().rfind(|clock| *clock >= earliest);
+                // Wrong clocks may have moved the log ahead, and a step forward cannot be undone.
+                let ahead = slowest_from(logged - behind_max).map_or(0, |clock| clock - logged);
+                let slowest = slowest_from(logged - behind_max.max(ahead)).unwrap_or(reached);
                 Basis::AtLeast(slowest, Millis(known[0].abs_diff(slowest)))
             }
         };
@@ -206,6 +209,11 @@ mod tests {
             assert_eq!(after(yesterday, walls), Some((TRUE, false)), "{walls:?}");
         }
         assert_eq!(after(TRUE + 60_000, &[AHEAD, TRUE, 0]), Some((TRUE, false)), "the log is a little ahead");
+        assert_eq!(
+            after(TRUE + 7_200_000, &[AHEAD, TRUE, 0]),
+            Some((TRUE, false)),
+            "the other is further from the log"
+        );
         assert_eq!(after(AHEAD, &[TRUE, BEHIND, 0]), Some((BEHIND, false)), "both are behind the log");
     }
 
