@@ -220,6 +220,9 @@ codes! {
     NameInUse "name_in_use" 409 "name already in use";
     /// The leadership transfer failed. The previous leader still leads the group.
     TransferFailed "transfer_failed" 409 "leadership transfer failed";
+    /// The member has no dispute, or its state cannot replace that of the others. `detail` has the reason. Nothing has
+    /// changed.
+    NotTrusted "not_trusted" 409 "dispute not decided";
     /// The node has no peer address. Set `cluster.raftAdvertise` to make it a member of a cluster.
     SingleMode "single_mode" 409 "single-node mode";
     /// The node keeps its data in memory, so there is nothing on disk.

@@ -165,7 +165,7 @@ pub(crate) enum Command {
         after_help = "Examples:\n  codeq leader\n  codeq leader transfer node-c\n  codeq leader step-down --hold 5m"
     )]
     Leader(leader::LeaderArgs),
-    /// List, add, remove, promote and demote cluster members.
+    /// List, add, remove, promote, demote and trust cluster members.
     #[command(subcommand, after_help = "Examples:\n  codeq member list\n  codeq member remove node-c")]
     Member(membership::MemberCommand),
     /// Remove a server from its cluster permanently and stop it.

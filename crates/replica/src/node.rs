@@ -13,7 +13,8 @@ use storage::wal::Spare;
 
 use crate::config::ReplicaConfig;
 use crate::cut::OnCut;
-use crate::digests::{self, Digests};
+use crate::digests;
+use crate::disputes::{Testimony, Untrustworthy};
 use crate::event::{Client, Event, Now};
 use crate::fetch::{FetchResult, FetchWatch};
 use crate::first_election::FirstElection;
@@ -81,8 +82,8 @@ pub enum NodeControl<S: StateMachine, C> {
     Arrived(Box<Arrived>),
     /// A member has sent its current record.
     Heard(Member),
-    /// A member's report has arrived at this time, with its [`Replica::digests`].
-    Reported(u64, Mono, Vitals, Vec<Digests>),
+    /// A member's report has arrived at this time, with its [`Replica::testimonies`].
+    Reported(u64, Mono, Vitals, Vec<Testimony>),
     /// A job of the log has ended after this time.
     Logged(Logged, Millis),
     /// Transfer the leadership of all groups, and avoid leading for this time.
@@ -141,9 +142,11 @@ pub struct Node<S: StateMachine, C> {
     fetches: Vec<FetchWatch>,
     clocks: WallClocks,
     own_clock: OwnClock,
-    /// The last digests of each other member.
-    digests: BTreeMap<u64, Vec<Digests>>,
+    /// The last testimonies of each other member that is present.
+    testimonies: BTreeMap<u64, Vec<Testimony>>,
     next_comparison: Mono,
+    /// Some member has differed at the last comparison.
+    has_difference: bool,
     has_news: bool,
 }
 
@@ -193,8 +196,9 @@ impl<S: StateMachine, C: Client> Node<S, C> {
             fetches: (0..config.runner.threads.count()).map(|_| FetchWatch::default()).collect(),
             clocks,
             own_clock: OwnClock::new(now),
-            digests: BTreeMap::new(),
+            testimonies: BTreeMap::new(),
             next_comparison: now.mono,
+            has_difference: false,
             has_news: false,
         })
     }
@@ -228,28 +232,56 @@ impl<S: StateMachine, C: Client> Node<S, C> {
     pub fn tick(&mut self, now: Now, condition: &Condition) {
         // After a pause this performs only one tick, because the node could not act during the others.
         self.next_tick = now.mono + self.tick;
-        let Runner { replica, effects, log, .. } = &mut self.runner;
-        replica.agree(now, &self.clocks);
-        replica.pace(now);
+        self.runner.replica.set_damaged(&condition.damaged);
         // This node may have reached the entries of a report only now.
         if now.mono >= self.next_comparison {
             self.next_comparison = now.mono + digests::INTERVAL;
-            self.digests.retain(|member, _| condition.present.contains(member));
-            replica.compare(&self.digests);
-            self.has_news |= replica.differences().next().is_some();
+            self.testimonies.retain(|member, _| condition.present.contains(member));
+            self.compare();
+            self.has_news |= self.has_difference;
         }
+        let Runner { replica, effects, log, .. } = &mut self.runner;
+        replica.agree(now, &self.clocks);
+        replica.pace(now);
         let (ticks, bytes) = log.tick();
         let steps = |thread| replica.fetch_steps(|shard| self.threads.of(shard) == thread);
         let fetches = self.fetches.iter_mut().enumerate().map(|(thread, watch)| watch.tick(steps(thread)));
         let waited = Millis(self.tick.0 * fetches.fold(ticks, u64::max));
         // A write that has seen one tick may have just begun.
         let backlog = Backlog { waited, bytes: if ticks > 1 { bytes } else { 0 } };
-        if self.triage.tick(now, condition, &backlog, replica, &mut self.leadership) {
+        if self.triage.tick(now, condition, &backlog, &self.testimonies, replica, &mut self.leadership) {
             replica.give_up_proposals(effects);
         }
         replica.stay_out(self.leadership.is_out(now) || self.first_election.defers());
         self.runner.on_event(now, Event::Tick);
         self.lead_first(now, |id| condition.present.contains(&id));
+    }
+
+    /// Compares the states with the last reports. The other members learn of a new difference at once.
+    fn compare(&mut self) {
+        let has_difference = self.runner.replica.compare(&self.testimonies);
+        self.has_news |= has_difference != std::mem::replace(&mut self.has_difference, has_difference);
+    }
+
+    fn testimony(&self, member: u64, shard: ShardId) -> Option<&Testimony> {
+        self.testimonies.get(&member)?.get(usize::from(shard.0))
+    }
+
+    /// Decides the disputes of `shards` for this node's states: all of them, or none.
+    ///
+    /// # Errors
+    /// The other members could not be rebuilt from the state of a shard.
+    ///
+    /// # Panics
+    /// The node does not have a shard.
+    pub fn trust(&mut self, shards: &[ShardId]) -> Result<(), (ShardId, Untrustworthy)> {
+        for &shard in shards {
+            let leader = self.testimony(self.runner.replica.leader(shard), shard);
+            self.runner.replica.shard(shard).check_trust(leader).map_err(|why| (shard, why))?;
+        }
+        shards.iter().for_each(|shard| self.runner.replica.shard_mut(*shard).trust());
+        self.has_news = true;
+        Ok(())
     }
 
     /// Returns the state of the disk at the last tick.
@@ -272,15 +304,18 @@ impl<S: StateMachine, C: Client> Node<S, C> {
     ) -> Option<Done> {
         match control {
             NodeControl::Event(event) => self.runner.on_event(now, event),
-            NodeControl::Arrived(arrived) => self.runner.on_arrived(now, arrived),
+            NodeControl::Arrived(arrived) => {
+                // The transfer may have begun before the dispute.
+                let shard = arrived.info.shard;
+                let sender = self.testimony(arrived.message.from(), shard);
+                if !sender.is_some_and(|sender| self.runner.replica.shard(shard).refuses_snapshot(sender)) {
+                    self.runner.on_arrived(now, arrived);
+                }
+            }
             NodeControl::Heard(member) => self.leadership.heard(member),
-            NodeControl::Reported(member, at, vitals, digests) => {
-                let replica = &mut self.runner.replica;
-                let differences = replica.differences().count();
-                // A damaged member has no vote. Its dispute would hold back the snapshot that rebuilds it.
-                self.digests.insert(member, if vitals.is_damaged { Vec::new() } else { digests });
-                replica.compare(&self.digests);
-                self.has_news |= replica.differences().count() > differences;
+            NodeControl::Reported(member, at, vitals, testimonies) => {
+                self.testimonies.insert(member, testimonies);
+                self.compare();
                 self.triage.on_report(member, vitals);
                 self.clocks.on_report(member, at, vitals.wall);
                 self.runner.replica.agree(now, &self.clocks);

@@ -8,6 +8,7 @@ use storage::StorageError;
 use storage::checkpoint::{Checkpoint, Meta};
 use storage::wal::ShardLog;
 
+use crate::disputes::Record;
 use crate::event::Write;
 use crate::forming::{ClusterId, Proposal};
 use crate::members::Members;
@@ -68,6 +69,7 @@ pub fn restore<S: StateMachine>(
         members,
         hard_state: log.hard_state,
         entries: log.entries,
+        record: Record::default(),
         log_leads_here,
     })
 }

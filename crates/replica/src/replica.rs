@@ -9,7 +9,7 @@ use base::{Index, Millis, Mono, ShardId, Term};
 use consensus::{Configuration, Group, GroupConfig, LostLog, Message, Progress, Restored};
 
 use crate::config::ReplicaConfig;
-use crate::digests::{Comparison, Digests};
+use crate::disputes::{Record, Testimony};
 use crate::event::{AfterSync, Client, Effects, Event, Now, ShardStatus};
 use crate::fetch::FetchResult;
 use crate::members::{Members, encode_note};
@@ -35,6 +35,8 @@ pub struct RestoreShard<S> {
     pub hard_state: HardState,
     /// The entries in the log after `index`.
     pub entries: Vec<base::log::Entry>,
+    /// The last record that a [`crate::Job::Record`] has saved.
+    pub record: Record,
     /// Whether the log contains the entry at `index` or is empty up to it.
     pub(crate) log_leads_here: bool,
 }
@@ -83,6 +85,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
                 applied: (shard.index, shard.term),
                 members: shard.members,
                 hard_state: shard.hard_state,
+                record: shard.record,
             };
             let mut shard = Shard::new(id, config, group, start);
             // No other node can lead, so there is no need to wait for a timeout.
@@ -188,6 +191,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
             polled = polled.and(result);
         }
         polled?;
+        self.withhold_snapshots(&mut fx.messages);
         // The restores that group 0 has just applied affect all groups, itself included, before any further request.
         let first = *self.members(RECORDS).restores();
         self.shards.values_mut().for_each(|shard| shard.follow_restores(&first, fx));
@@ -242,12 +246,13 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     }
 
     /// Releases the effects of `after_sync` once all their writes are durable. Returns the messages that can be sent.
-    pub fn on_synced(&mut self, after_sync: AfterSync) -> Vec<(ShardId, Message)> {
+    pub fn on_synced(&mut self, mut after_sync: AfterSync) -> Vec<(ShardId, Message)> {
         for (shard, ticket) in after_sync.tickets {
             if let Some(shard) = self.shards.get_mut(&shard) {
                 shard.on_synced(ticket);
             }
         }
+        self.withhold_snapshots(&mut after_sync.messages);
         after_sync.messages
     }
 
@@ -294,22 +299,39 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.values_mut().for_each(|shard| shard.outages.on_step(now.mono, slept));
     }
 
-    /// Returns the latest digests of all shards, in their order.
-    pub fn digests(&self) -> Vec<Digests> {
-        self.shards.values().map(|shard| shard.digests()).collect()
+    /// Returns what this node reports about each shard, in their order.
+    pub fn testimonies(&self) -> Vec<Testimony> {
+        self.shards.values().map(|shard| shard.testimony()).collect()
     }
 
-    /// Compares all shards with the last [`Replica::digests`] of other members.
-    pub(crate) fn compare(&mut self, reported: &BTreeMap<u64, Vec<Digests>>) {
-        for (place, shard) in self.shards.values_mut().enumerate() {
-            shard.compare(|member| reported.get(&member)?.get(place));
+    /// Compares all shards with the last [`Replica::testimonies`] of other members. Returns whether any of them differs.
+    pub(crate) fn compare(&mut self, reported: &BTreeMap<u64, Vec<Testimony>>) -> bool {
+        let mut has_difference = false;
+        for (id, shard) in &mut self.shards {
+            has_difference |= shard.compare(|member| reported.get(&member)?.get(usize::from(id.0)));
         }
+        has_difference
     }
 
-    /// Returns the shards in which some members differ.
-    pub fn differences(&self) -> impl Iterator<Item = (ShardId, Comparison)> {
-        let all = self.shards.iter().map(|(id, shard)| (*id, shard.comparison()));
-        all.filter(|(_, comparison)| *comparison != Comparison::Equal)
+    /// Sets the shards whose checkpoints are damaged. Call it with every tick.
+    pub(crate) fn set_damaged(&mut self, damaged: &BTreeSet<ShardId>) {
+        self.shards.iter_mut().for_each(|(id, shard)| shard.is_damaged = damaged.contains(id));
+    }
+
+    /// Returns this node's part in the disputes of each shard.
+    pub fn records(&self) -> impl Iterator<Item = (ShardId, &Record)> {
+        self.shards.iter().map(|(id, shard)| (*id, shard.record()))
+    }
+
+    /// Removes the snapshots of states that are in doubt, because one could replace the only right state.
+    fn withhold_snapshots(&mut self, messages: &mut Vec<(ShardId, Message)>) {
+        messages.retain(|(shard, message)| {
+            let is_withheld = message.snapshot().is_some() && self.shard(*shard).record().is_in_doubt();
+            if is_withheld {
+                self.shard_mut(*shard).group_mut().on_snapshot_sent(message.to(), false);
+            }
+            !is_withheld
+        });
     }
 
     /// Slows the shards in which a new member cannot catch up. Call it with every tick.

@@ -16,6 +16,7 @@ use storage::checkpoint::{Meta, Staged};
 use storage::wal::Spare;
 
 use crate::cut::{CutSearch, Holds, OnCut};
+use crate::disputes::Record;
 use crate::event::{AfterSync, Client, Effects, Event, Now, Swap};
 use crate::log::{LogJob, LogQueue, Logged, MakeSpare};
 use crate::members::Members;
@@ -55,6 +56,8 @@ pub enum Job {
     Install(ShardInfo, Box<Staged>),
     /// Do the same with this file, which a restore has staged, then call [`Runner::restored`].
     Restore(PathBuf, Box<Swap>),
+    /// Make the shard's part in disputes durable. The next start needs it as [`crate::RestoreShard::record`].
+    Record(ShardId, Record),
     /// Drop a value that takes long to drop.
     Drop(ShardId, Box<dyn Send>),
     /// Create a spare file for the log, then call [`Runner::add_spare`].
@@ -66,6 +69,7 @@ impl Job {
     pub fn shard(&self) -> ShardId {
         match self {
             Job::Write(shard, _) | Job::Commit(shard, _) | Job::Show(shard, _) | Job::Drop(shard, _) => *shard,
+            Job::Record(shard, _) => *shard,
             Job::Install(info, _) => info.shard,
             Job::Restore(_, swap) => swap.shard,
             Job::MakeSpare(_) => ShardId(0),
@@ -172,6 +176,8 @@ struct Installing {
     index: Index,
     term: Term,
     since: Mono,
+    /// The member that has sent it.
+    source: u64,
     members: Members,
     done: Box<dyn FnOnce() + Send>,
 }
@@ -193,6 +199,8 @@ pub struct Runner<S: StateMachine, C> {
     installing: BTreeMap<ShardId, Installing>,
     /// Shards whose staged files are being installed.
     swapping: BTreeSet<ShardId>,
+    /// The last record of each shard that was found at the start or passed to a job.
+    recorded: Vec<Record>,
     /// The shards that the current round of checkpoints has not saved yet.
     to_save: Vec<ShardId>,
     /// The checkpoint in progress on each thread.
@@ -227,6 +235,7 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
         let shown = replica.shards().into_iter().map(|shard| (shard, (replica.applied(shard), now.mono))).collect();
         Runner {
             config,
+            recorded: replica.records().map(|(_, record)| record.clone()).collect(),
             replica,
             is_durable: true,
             round_since: now.mono,
@@ -312,7 +321,17 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
             search.advance(now, &mut self.replica, &mut self.effects)?;
         }
         self.install(now, jobs);
+        self.save_records(|job| jobs.try_queue(job).is_ok());
         Ok(())
+    }
+
+    /// Passes a job for each changed record to `queue`, which returns whether it has taken the job.
+    fn save_records(&mut self, mut queue: impl FnMut(Job) -> bool) {
+        for ((shard, record), recorded) in self.replica.records().zip(&mut self.recorded) {
+            if record != recorded && queue(Job::Record(shard, record.clone())) {
+                recorded.clone_from(record);
+            }
+        }
     }
 
     /// Installs the snapshots that consensus has accepted.
@@ -321,10 +340,16 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
             let shard = install.shard;
             let arrived = self.arrived.remove(&shard).expect("consensus accepts what has arrived");
             assert_eq!((arrived.meta.index, arrived.meta.term), (install.index, install.term));
-            let Arrived { info, staged, members, done, .. } = *arrived;
+            let Arrived { info, message, staged, members, done, .. } = *arrived;
             self.unload(shard, jobs);
-            let (index, term) = (install.index, install.term);
-            self.installing.insert(shard, Installing { index, term, since: now.mono, members, done });
+            let (index, term, source) = (install.index, install.term, message.from());
+            // The copy must not be durable before the record that takes its vote.
+            self.replica.shard_mut(shard).expect_copy(source, index);
+            self.save_records(|job| {
+                jobs.queue(job);
+                true
+            });
+            self.installing.insert(shard, Installing { index, term, since: now.mono, source, members, done });
             jobs.queue(Job::Install(info, Box::new(staged)));
         }
         // Consensus did not accept the others. Dropping them notifies their senders.
@@ -523,9 +548,10 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
     /// # Panics
     /// No snapshot of the shard is being installed.
     pub fn installed(&mut self, now: Now, shard: ShardId, machine: S) -> Installed {
-        let Installing { index, term, since, members, done } =
+        let Installing { index, term, since, source, members, done } =
             self.installing.remove(&shard).expect("it was being installed");
         self.replica.installed(now, shard, machine, members, &mut self.effects);
+        self.replica.shard_mut(shard).forget_disputes(Some(source));
         self.kept_from.insert(shard, index.next());
         self.replaced(now, shard, index);
         done();
@@ -540,6 +566,7 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
     pub fn restored(&mut self, now: Now, shard: ShardId, machine: S, members: Members) -> Index {
         assert!(self.swapping.remove(&shard), "it was being restored");
         self.replica.restored(now, shard, machine, members, &mut self.effects);
+        self.replica.shard_mut(shard).forget_disputes(None);
         let index = self.replica.applied(shard);
         self.replaced(now, shard, index);
         self.kept_from.insert(shard, index.next());

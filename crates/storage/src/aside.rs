@@ -133,6 +133,7 @@ impl DataDir {
                     name.push(suffix);
                     remove(Path::new(&name))?;
                 }
+                remove(&crate::dispute::file(self.path(), *shard))?;
                 std::fs::rename(file, &place)?;
             }
             File::open(self.path())?.sync_all()

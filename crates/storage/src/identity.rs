@@ -247,17 +247,7 @@ impl DataDir {
 
     /// Replaces the file `name`, durably. After a crash the file has either its old or its new content.
     pub(crate) fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
-        let path = self.path.join(name);
-        let temporary = self.path.join(format!("{name}.new"));
-        let shown = path.display().to_string();
-        let write = || -> std::io::Result<()> {
-            let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
-            file.write_all(bytes)?;
-            file.sync_all()?;
-            std::fs::rename(&temporary, &path)?;
-            File::open(&self.path)?.sync_all()
-        };
-        write().map_err(|cause| StorageError::failed("write", &shown, cause))
+        replace_file(&self.path, name, bytes)
     }
 
     /// Returns up to five names of files that a new directory does not have. Empty folders, such as mount points, and
@@ -278,6 +268,20 @@ impl DataDir {
         names.truncate(5);
         Ok(names)
     }
+}
+
+/// Replaces the file `name` in `directory` atomically and durably.
+pub(crate) fn replace_file(directory: &Path, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
+    let path = directory.join(name);
+    let temporary = directory.join(format!("{name}.new"));
+    let write = || -> std::io::Result<()> {
+        let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        std::fs::rename(&temporary, &path)?;
+        File::open(directory)?.sync_all()
+    };
+    write().map_err(|cause| StorageError::failed("write", &path.display().to_string(), cause))
 }
 
 /// Returns the folders above a directory, nearest first, up to the mount point.

@@ -6,6 +6,7 @@
 //! checkpoint as a snapshot and installs it in place of its own. A [`backup`] holds copies of all checkpoints; a
 //! restore keeps its parts in [`staging`] until they replace the checkpoints.
 //!
+//! [`dispute`] keeps what a member knows about differences between replicas.
 //! [`kept`] names and finds scheduled backups. [`records`] keep events for operators, and [`charts`] the history of
 //! the dashboard. Nothing else depends on them.
 //!
@@ -18,6 +19,7 @@ pub mod charts;
 pub mod checkpoint;
 mod connection;
 pub mod disk;
+pub mod dispute;
 mod error;
 pub mod identity;
 pub mod kept;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use api::v1::cluster::members::{ActionDone, AddedMember, LeaveRequest, MemberRequest, ReplaceRequest};
+use api::v1::cluster::members::{ActionDone, AddedMember, LeaveRequest, MemberRequest, ReplaceRequest, TrustRequest};
 use clap::{Args, Subcommand};
 use client::{AnyRequest, Repeat};
 
@@ -56,6 +56,17 @@ pub(crate) enum MemberCommand {
         #[command(flatten)]
         endpoint: EndpointArgs,
     },
+    /// Keep a member's state when replicas differ and no majority decides. The members that differ discard theirs.
+    #[command(after_help = "Example:\n  codeq member trust node-b --shard 0")]
+    Trust {
+        /// Name or ID of the member whose state is right.
+        member: String,
+        /// Decide only for this shard. Default: all shards in which the member has a dispute.
+        #[arg(long)]
+        shard: Option<u16>,
+        #[command(flatten)]
+        endpoint: EndpointArgs,
+    },
     /// Remove a member from the cluster permanently.
     #[command(after_help = "Example:\n  codeq member remove node-c")]
     Remove {
@@ -103,6 +114,10 @@ pub(crate) fn member(command: &MemberCommand) -> ExitCode {
         MemberCommand::Replace { member, address, endpoint } => {
             let (path, body) =
                 (format!("/cluster/members/{member}/replace"), ReplaceRequest { address: with_default_port(address) });
+            act(endpoint, post(&path, &body), ACTION_TIMEOUT, note)
+        }
+        MemberCommand::Trust { member, shard, endpoint } => {
+            let (path, body) = (format!("/cluster/members/{member}/trust"), TrustRequest { shard: *shard });
             act(endpoint, post(&path, &body), ACTION_TIMEOUT, note)
         }
         MemberCommand::Remove { member, force, endpoint } => {

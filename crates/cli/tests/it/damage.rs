@@ -14,7 +14,7 @@ use crate::three::{NAMES, Three};
 const NO_SCRUB: [&str; 2] = ["--storage-scrub-interval", "0"];
 
 /// Enough queues to use both shards.
-const QUEUES: [&str; 4] = ["mail", "greet", "resize", "report"];
+pub(crate) const QUEUES: [&str; 4] = ["mail", "greet", "resize", "report"];
 
 /// The payload that [`damage`] changes.
 const VICTIM: &str = "first of its queue";
@@ -80,7 +80,7 @@ fn has_alarm(addr: &str) -> bool {
     ask(addr, "/cluster/alarms", None).body.contains("data-damaged")
 }
 
-fn task(addr: &str, id: &str) -> Value {
+pub(crate) fn task(addr: &str, id: &str) -> Value {
     ask(addr, &format!("{TASKS}/{id}"), None).json()
 }
 
@@ -112,10 +112,10 @@ fn a_damaged_follower_rebuilds_itself() {
 }
 
 /// Selects the row of the task that [`with_backlog`] returns.
-const PAGED_ROW: &str = "key = (SELECT key FROM live ORDER BY key LIMIT 1 OFFSET 999)";
+pub(crate) const PAGED_ROW: &str = "key = (SELECT key FROM live ORDER BY key LIMIT 1 OFFSET 999)";
 
 /// Starts three nodes, of which the first leads. Returns them, and a task that it has only on disk.
-fn with_backlog(three: &Three) -> (Vec<Codeq>, String) {
+pub(crate) fn with_backlog(three: &Three) -> (Vec<Codeq>, String) {
     const COUNT: usize = 3_000;
     let flags = [&NO_SCRUB[..], &["--memory-budget", "192MiB", "--election-timeout", "10s"]].concat();
     let (nodes, addr) = (three.start_all_in(&flags, &[]), three.addr(0));
@@ -136,7 +136,7 @@ fn with_backlog(three: &Three) -> (Vec<Codeq>, String) {
 }
 
 /// Changes one row of a node's checkpoint.
-fn change_row(data: &Path, statement: &str) {
+pub(crate) fn change_row(data: &Path, statement: &str) {
     let file = rusqlite::Connection::open(data.join("shard-0.sqlite")).expect("it opens");
     // A failing disk runs no trigger that would mark the file.
     file.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false).expect("it is known");
@@ -282,39 +282,6 @@ fn a_recovery_accepts_vanished_rows() {
     }
     succeed(&["snapshot", "save", &backup, "--endpoints", &addr]);
     stop(server);
-}
-
-/// Goal: a lost schedule is noticed, although it causes no transition. Without a majority, a new member gets no copy
-/// of either state, with which that state would outvote the other.
-#[test]
-fn a_new_member_does_not_decide_a_dispute() {
-    let three = Three::new();
-    let mut nodes = three.start_all();
-    succeed(&["schedule", "set", "mail", "nightly", "--every", "24h", "--endpoints", &three.addr(0)]);
-    eventually("the members compare their states", || {
-        run(&["snapshot", "trigger", "--endpoints", &three.addr(0)], &[]);
-        let file = rusqlite::Connection::open(three.data(0).join("shard-0.sqlite")).ok()?;
-        file.query_row("SELECT digest FROM shard, schedules", [], |row| row.get::<_, i64>(0)).ok()
-    });
-    stop(nodes.remove(2));
-    std::fs::remove_dir_all(three.data(2)).expect("it can be removed");
-    stop(nodes.remove(0));
-    // As if a fault of the program had deleted it. The node alone cannot notice that.
-    change_row(&three.data(0), "DELETE FROM schedules");
-    change_row(&three.data(0), "UPDATE row_counts SET rows = 0 WHERE name = 'schedules'");
-    nodes.insert(0, three.start(0, &[]));
-    nodes.iter_mut().for_each(|node| drop(node.wait_for("replicas-differ")));
-
-    nodes.push(three.start(2, &["--initial-cluster", &three.list()]));
-    eventually("the new member is admitted", || three.members(1).to_string().contains("learner\"").then_some(()));
-    // A snapshot and the vote would take about two seconds.
-    for _ in 0..50 {
-        std::thread::sleep(std::time::Duration::from_millis(100));
-        for addr in [three.addr(0), three.addr(1)] {
-            assert!(ask(&addr, "/cluster/alarms", None).body.contains("replicas-differ"));
-            assert!(ask(&addr, "/metrics", None).body.contains("codeq_rebuilds_total 0"));
-        }
-    }
 }
 
 /// Goal: a member whose shard has stopped at a damaged row is rebuilt, although it cannot apply the replacement of the

@@ -14,6 +14,7 @@ mod config;
 mod credentials;
 mod damage;
 mod dev;
+mod disputes;
 mod events;
 mod fields;
 mod followers;

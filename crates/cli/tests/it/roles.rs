@@ -20,7 +20,7 @@ const ADMINISTER: &[&str] = &["admin"];
 
 /// Routes and the roles that may use them. Requests that change something have invalid arguments, so that nothing
 /// changes.
-const ROUTES: [(&str, &str, &str, &[&str]); 21] = [
+const ROUTES: [(&str, &str, &str, &[&str]); 22] = [
     ("GET", "/cluster/nodes", "", VIEW),
     ("GET", "/cluster/status", "", VIEW),
     ("GET", "/cluster/leader", "", VIEW),
@@ -38,6 +38,7 @@ const ROUTES: [(&str, &str, &str, &[&str]); 21] = [
     ("POST", "/cluster/leader/step-down", r#"{"holdMs":"long"}"#, OPERATE),
     ("POST", "/cluster/snapshot/trigger", "", OPERATE),
     ("POST", "/cluster/reload", "", OPERATE),
+    ("POST", "/cluster/members/nobody/trust", "", ADMINISTER),
     ("PUT", "/cluster/snapshot", "", ADMINISTER),
     ("GET", "/cluster/debug-bundle", "", ADMINISTER),
     ("POST", "/cluster/tokens", r#"{"ttlMs":0}"#, ADMINISTER),

@@ -144,6 +144,8 @@ pub(crate) enum Action {
     StillRestoring(RestoreId),
     /// Create or revoke a join token.
     Token(TokenStep),
+    /// Decide the disputes of one shard, or of all, for the member that performs this action. It need not lead.
+    Trust(Option<ShardId>),
 }
 
 /// Target of a leadership transfer.
@@ -166,7 +168,7 @@ impl Action {
     /// The permission level that the action requires.
     pub(crate) fn needs(&self) -> Right {
         match self {
-            Action::Restore(_) | Action::StillRestoring(_) | Action::Token(_) => Right::Administer,
+            Action::Restore(_) | Action::StillRestoring(_) | Action::Token(_) | Action::Trust(_) => Right::Administer,
             Action::Remove { .. }
             | Action::Demote { .. }
             | Action::Promote { .. }
@@ -189,7 +191,8 @@ impl Action {
             | Action::Settle
             | Action::Restore(_)
             | Action::StillRestoring(_)
-            | Action::Token(_) => RECORDS,
+            | Action::Token(_)
+            | Action::Trust(_) => RECORDS,
         }
     }
 
@@ -241,6 +244,10 @@ impl Action {
                 bytes.put_u8(9);
                 bytes.put_bytes(&step.entry());
             }
+            Action::Trust(shard) => {
+                bytes.put_u8(10);
+                bytes.put_option(shard.map(|shard| shard.0.into()));
+            }
         }
         bytes
     }
@@ -265,6 +272,7 @@ impl Action {
                 incarnation: Incarnation(reader.u64()?),
             }),
             9 => Action::Token(TokenStep::decode(reader.bytes()?.get(1..).ok_or(Malformed)?)?),
+            10 => Action::Trust(reader.option()?.map(u16::try_from).transpose().map_err(|_| Malformed)?.map(ShardId)),
             _ => return Err(Malformed),
         })
     }
@@ -316,6 +324,8 @@ pub enum Refused {
     TooManyTokens(usize),
     /// The actor does not have the required permission.
     NotAllowed(String),
+    /// No dispute was decided for the member, with the reason.
+    NotTrusted(String),
     /// The outcome of the action is unknown.
     Unknown,
 }
@@ -344,6 +354,7 @@ impl std::fmt::Display for Refused {
             Refused::UnknownToken(id) => write!(f, "there is no join token {id:016x}"),
             Refused::TooManyTokens(max) => write!(f, "the limit of {max} join tokens is reached; revoke unused tokens"),
             Refused::NotAllowed(why) => write!(f, "not allowed: {why}"),
+            Refused::NotTrusted(why) => write!(f, "nothing was decided: {why}"),
             Refused::Unknown => f.write_str(
                 "outcome unknown: no response from the leader; check the list of members \
                 before you retry",
@@ -392,6 +403,7 @@ pub(crate) fn encode_outcome(outcome: &Result<Done, Refused>) -> Vec<u8> {
         Err(Refused::NotAllowed(why)) => text(11, why),
         Err(Refused::VotesAlready(name)) => text(14, name),
         Err(Refused::AmbiguousName(members)) => text(15, members),
+        Err(Refused::NotTrusted(why)) => text(16, why),
         Err(Refused::UnknownToken(id)) => {
             text(12, "");
             bytes.put_u64(*id);
@@ -440,6 +452,7 @@ pub(crate) fn decode_outcome(bytes: &[u8]) -> Result<Result<Done, Refused>, Malf
         13 => Refused::TooManyTokens(reader.narrow()?),
         14 => Refused::VotesAlready(text),
         15 => Refused::AmbiguousName(text),
+        16 => Refused::NotTrusted(text),
         _ => return Err(Malformed),
     };
     reader.finish()?;
@@ -466,11 +479,13 @@ mod tests {
             Action::Demote { member: "a".into(), force: true },
             Action::Promote { member: "a".into() },
             Action::Token(TokenStep::Revoke(7)),
+            Action::Trust(None),
+            Action::Trust(Some(ShardId(0))),
         ];
         for action in actions {
             assert_eq!(Action::decode(&mut Reader::new(&action.encode())), Ok(action));
         }
-        assert!(Action::decode(&mut Reader::new(&[10])).is_err());
+        assert!(Action::decode(&mut Reader::new(&[11])).is_err());
         let position = Some(Position { shard: ShardId(1), term: Term(2), index: Index(3) });
         let note = "words".to_owned();
         let outcomes = [
@@ -490,6 +505,7 @@ mod tests {
             Err(Refused::NotAllowed("why".into())),
             Err(Refused::UnknownToken(7)),
             Err(Refused::TooManyTokens(8)),
+            Err(Refused::NotTrusted("why".into())),
         ];
         for outcome in outcomes {
             assert_eq!(decode_outcome(&encode_outcome(&outcome)), Ok(outcome));

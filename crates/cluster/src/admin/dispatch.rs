@@ -18,10 +18,14 @@ use crate::admin::execute::{admitted, find, perform, voters};
 use crate::admin::quorum_check::{Numbers, Step, after};
 use crate::handle::Handle;
 use crate::membership::tokens::{Grant, JoinSecret, Meeting, TOKEN_TTL_MAX};
+use crate::membership::versions::{Version, parse};
 use crate::requests::calls::LeaderWait;
 
 /// Longest time until a removed member learns of its removal.
 const NEWS_MAX: Duration = Duration::from_secs(5);
+
+/// The first version that knows [`Action::Trust`].
+const TRUSTS_SINCE: Version = (0, 7);
 
 impl<S: StateMachine> Handle<S> {
     /// Returns a handle that performs actions in the name of `actor`, and only those that `actor` may perform.
@@ -147,6 +151,32 @@ impl<S: StateMachine> Handle<S> {
     /// No other voter can take over.
     pub async fn step_down(&self, hold: Millis) -> Result<Done, Refused> {
         self.act(Action::StepDown { hold }).await
+    }
+
+    /// Decides the dispute of one shard, or all disputes, for a member, given by its name or id. The members that differ
+    /// from it discard their states, and are rebuilt.
+    ///
+    /// # Errors
+    /// Nothing was decided.
+    pub async fn trust(&self, member: &str, shard: Option<ShardId>) -> Result<Done, Refused> {
+        let action = Action::Trust(shard);
+        self.actor.check(action.needs())?;
+        self.in_cluster()?;
+        if let Some(unknown) = shard.filter(|shard| !self.state.inbox.has(*shard)) {
+            return Err(Refused::UnknownGroup(unknown.0));
+        }
+        let Member { id, name, .. } =
+            find(&self.members(), member).ok_or_else(|| Refused::UnknownMember(member.into()))?;
+        if id == self.id() {
+            return perform(&self.state, &self.actor, &action).await;
+        }
+        let unreachable = || Refused::NotTrusted(format!("{name} cannot be reached; start it"));
+        let link = self.state.peers.links.get(id).filter(|link| link.is_up()).ok_or_else(unreachable)?;
+        // An older member would not answer.
+        if self.state.reports().get(&id).is_some_and(|(_, report)| parse(&report.build) < TRUSTS_SINCE) {
+            return Err(Refused::NotTrusted(format!("{name} runs an older version; upgrade it")));
+        }
+        link.act(&self.actor, &action).await.map_err(|why| if why == Refused::NoLeader { unreachable() } else { why })
     }
 
     /// The quorum numbers of the cluster if this member stopped, as this node knows them. A member that is behind, has

@@ -74,6 +74,9 @@ pub(crate) async fn perform<S: StateMachine>(
         state.inbox.control(NodeControl::Settle);
         return Ok(Done::default());
     }
+    if let Action::Trust(shard) = action {
+        return trust(state, *shard, actor).await;
+    }
     if state.requests.routes.leader(action.group()) != state.me {
         return Err(Refused::NoLeader);
     }
@@ -94,7 +97,7 @@ pub(crate) async fn perform<S: StateMachine>(
             position.map(|position| Done { position: Some(position), ..done(state, RECORDS, String::new()) })
         }
         Action::Token(step) => perform_token(state, step).await,
-        Action::Settle | Action::StillRestoring(_) => Ok(Done::default()),
+        Action::Settle | Action::StillRestoring(_) | Action::Trust(_) => Ok(Done::default()),
     };
     let result = match &outcome {
         // The caller asks the next leader.
@@ -111,6 +114,14 @@ pub(crate) async fn perform<S: StateMachine>(
         "{result}"
     );
     outcome.map(|done| Done { took: Millis(begun.elapsed().as_millis() as u64), ..done })
+}
+
+/// Decides disputes for this node.
+async fn trust<S: StateMachine>(state: &State<S>, shard: Option<ShardId>, actor: &Actor) -> Result<Done, Refused> {
+    let (sender, reply) = oneshot::channel();
+    state.inbox.control(Control::Trust(shard, actor.name.clone(), sender));
+    let Ok(Ok(note)) = state.clock.timeout(CHANGE_MAX, reply).await else { return Err(Refused::Unknown) };
+    Ok(done(state, shard.unwrap_or(RECORDS), note?))
 }
 
 async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool) -> Result<Done, Refused> {

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use base::{Index, ShardId};
 use parking_lot::Mutex;
+use replica::disputes::Record;
 use storage::StorageError;
 use storage::aside::{checkpoint_file, keep_damaged};
 
@@ -51,7 +52,7 @@ impl Damage {
     /// this damage, and would clear an older finding.
     pub(crate) fn note_divergence(&self, shard: ShardId, entry: Index) {
         let file = checkpoint_name(self.directory.as_deref(), shard);
-        let what = format!("its state differs from that of the majority after entry {entry}");
+        let what = format!("its state differs from that of the majority, or of a trusted member, after entry {entry}");
         self.found.lock().insert(shard, Finding { file, what, at: Instant::now(), is_divergence: true });
     }
 
@@ -87,6 +88,15 @@ impl Damage {
     /// there was any to forget.
     pub(crate) fn clear(&self, shard: ShardId, since: Instant) -> bool {
         self.found.lock().extract_if(shard..=shard, |_, finding| finding.at <= since).count() > 0
+    }
+
+    /// Saves this node's part in the disputes of a shard.
+    pub(crate) fn save_record(&self, shard: ShardId, record: &Record) {
+        let Some(directory) = &self.directory else { return };
+        // A full disk must not stop the node. After a restart, its opponents remind it of their disputes.
+        if let Err(error) = storage::dispute::write(directory, shard, &record.encode()) {
+            tracing::warn!(event = "storage.dispute_file", %error, "cannot save the disputes of shard {shard}");
+        }
     }
 
     /// Keeps a shard's checkpoint under another name if it is damaged. Call it before the checkpoint is replaced.

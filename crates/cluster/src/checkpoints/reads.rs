@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use crate::checkpoints::readers::RowsUnavailable;
 use crate::checkpoints::scans::{Readers, TimeLimit, VisibleIndexes};
 use crate::handle::Handle;
+use crate::health::alarms::AlarmKind;
 use crate::status::Stage;
 
 /// Longest time that a reader which accepts a recent state waits for the newest one.
@@ -62,7 +63,9 @@ impl<S: StateMachine> Handle<S> {
         &self,
         read: impl FnMut(&mut Readers, &TimeLimit) -> Result<Option<T>, StorageError> + Send + 'static,
     ) -> Result<T, RowsUnavailable> {
-        if self.state.checkpoints.damage.has_divergence() {
+        if self.state.checkpoints.damage.has_divergence()
+            || self.state.health.alarms.is_raised(AlarmKind::ReplicasDiffer)
+        {
             return Err(RowsUnavailable::Failed);
         }
         let rows = self.state.checkpoints.rows.lock().clone();

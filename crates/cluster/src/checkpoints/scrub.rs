@@ -4,16 +4,18 @@
 //! The log needs no scrub. A running node sends entries from memory, and reads its log only at the start, where it
 //! verifies every record.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use base::machine::StateMachine;
 use base::{Millis, ShardId};
-use storage::checkpoint::{ScrubCursor, Snapshots};
+use parking_lot::Mutex;
+use storage::checkpoint::{ScrubCursor, Scrubbed, Snapshots};
 
 use crate::events::{Draft, Level};
 use crate::state::State;
@@ -27,27 +29,52 @@ const TIME_SHARE: u32 = 20;
 /// Interval at which a damaged checkpoint is verified again. Its damaged rows may have been deleted or rewritten.
 const RECHECK: Duration = Duration::from_secs(60);
 
+/// The shards to verify at once and at full speed, because they serve nothing during their disputes.
+type Urgent = Arc<Mutex<BTreeSet<ShardId>>>;
+
 /// The thread. Dropping this value ends it.
-pub(crate) struct Scrub(Option<(Sender<()>, JoinHandle<()>)>);
+pub(crate) struct Scrub {
+    urgent: Urgent,
+    /// The sender wakes the thread.
+    thread: Option<(SyncSender<()>, JoinHandle<()>)>,
+}
 
 impl Scrub {
-    /// Starts the thread, unless `interval` is 0. The first pass begins at once, and one more after each `interval`.
+    /// Starts the thread. Unless `interval` is 0, the first pass begins at once, and one more after each `interval`.
     pub(crate) fn start<S: StateMachine>(state: Arc<State<S>>, interval: Millis) -> std::io::Result<Scrub> {
-        if interval == Millis(0) {
-            return Ok(Scrub(None));
+        let (wake, woken) = sync_channel(1);
+        let urgent = Urgent::default();
+        let scrubber = Scrubber { state, urgent: urgent.clone(), woken };
+        let run = move || match interval {
+            Millis(0) => scrubber.pause(Duration::MAX),
+            _ => scrubber.run_interval(interval.to_std()),
+        };
+        let thread =
+            std::thread::Builder::new().name("codeq-scrub".into()).spawn(move || while run().is_continue() {})?;
+        Ok(Scrub { urgent, thread: Some((wake, thread)) })
+    }
+
+    /// Has a shard verified at once, or ends that.
+    pub(crate) fn set_urgent(&self, shard: ShardId, is_urgent: bool) {
+        if !is_urgent {
+            self.urgent.lock().remove(&shard);
+        } else if let Some((wake, _)) = &self.thread {
+            self.urgent.lock().insert(shard);
+            // If the channel is full, the thread wakes anyway.
+            let _ = wake.try_send(());
         }
-        let (stop, stopped) = channel();
-        let scrubber = Scrubber { state, stopped };
-        let thread = std::thread::Builder::new().name("codeq-scrub".into());
-        let thread = thread.spawn(move || while scrubber.run_interval(interval.to_std()).is_continue() {})?;
-        Ok(Scrub(Some((stop, thread))))
+    }
+
+    /// Returns whether the urgent verification of a shard has not ended yet.
+    pub(crate) fn is_urgent(&self, shard: ShardId) -> bool {
+        self.urgent.lock().contains(&shard)
     }
 }
 
 impl Drop for Scrub {
     fn drop(&mut self) {
-        if let Some((stop, thread)) = self.0.take() {
-            drop(stop);
+        if let Some((wake, thread)) = self.thread.take() {
+            drop(wake);
             // A panic has been logged where it happened.
             let _ = thread.join();
         }
@@ -57,7 +84,8 @@ impl Drop for Scrub {
 /// The state of the thread. Its methods return `Break` when the node stops.
 struct Scrubber<S: StateMachine> {
     state: Arc<State<S>>,
-    stopped: Receiver<()>,
+    urgent: Urgent,
+    woken: Receiver<()>,
 }
 
 impl<S: StateMachine> Scrubber<S> {
@@ -88,29 +116,57 @@ impl<S: StateMachine> Scrubber<S> {
         let mut next = Some(ScrubCursor::default());
         while let Some(cursor) = next {
             let step_begun = Instant::now();
-            let step = checkpoint.scrub(cursor);
-            let bytes = step.as_ref().map_or(0, |step| step.bytes);
-            self.state.counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
-            // No client waits for these reads, so their failure does not stop the node.
-            if let Err(error) = &step
-                && !self.state.checkpoints.damage.note(error)
-            {
-                let failed = Draft::new(Level::Warn, "storage.scrub_failed", format!("the scrub failed: {error}"));
-                self.state.events.emit(failed.repeats(shard.to_string()));
-            }
-            self.pause(pause_after(bytes, step_begun.elapsed()))?;
-            let Ok(step) = step else { return ControlFlow::Continue(()) };
+            let step = self.step(shard, checkpoint, cursor);
+            self.pause(pause_after(step.as_ref().map_or(0, |step| step.bytes), step_begun.elapsed()))?;
+            let Some(step) = step else { return ControlFlow::Continue(()) };
             next = step.next;
         }
         self.state.checkpoints.damage.clear(shard, begun);
         ControlFlow::Continue(())
     }
 
-    fn pause(&self, time: Duration) -> ControlFlow<()> {
-        match self.stopped.recv_timeout(time) {
-            Err(RecvTimeoutError::Timeout) => ControlFlow::Continue(()),
-            Ok(()) | Err(RecvTimeoutError::Disconnected) => ControlFlow::Break(()),
+    /// Verifies the next rows. Notes a failure, and then returns `None`.
+    fn step(&self, shard: ShardId, checkpoint: &dyn Snapshots, cursor: ScrubCursor) -> Option<Scrubbed> {
+        let step = checkpoint.scrub(cursor);
+        match &step {
+            Ok(step) => drop(self.state.counters.scrubbed_bytes.fetch_add(step.bytes, Ordering::Relaxed)),
+            Err(error) if self.state.checkpoints.damage.note(error) => {}
+            // No client waits for these reads, so their failure does not stop the node.
+            Err(error) => {
+                let failed = Draft::new(Level::Warn, "storage.scrub_failed", format!("the scrub failed: {error}"));
+                self.state.events.emit(failed.repeats(shard.to_string()));
+            }
         }
+        step.ok()
+    }
+
+    /// Waits for `time`, and verifies the shards that become urgent meanwhile.
+    fn pause(&self, time: Duration) -> ControlFlow<()> {
+        let begun = Instant::now();
+        loop {
+            match self.woken.recv_timeout(time.saturating_sub(begun.elapsed())) {
+                Ok(()) => self.verify_urgent()?,
+                Err(RecvTimeoutError::Timeout) => return ControlFlow::Continue(()),
+                Err(RecvTimeoutError::Disconnected) => return ControlFlow::Break(()),
+            }
+        }
+    }
+
+    /// Verifies each urgent shard without pauses, for as long as it is urgent.
+    fn verify_urgent(&self) -> ControlFlow<()> {
+        let first = || self.urgent.lock().first().copied();
+        while let Some(shard) = first() {
+            let checkpoint = self.state.checkpoints.snapshots_of(shard).expect("every shard has a checkpoint");
+            let mut next = Some(ScrubCursor::default());
+            while let Some(cursor) = next.filter(|_| self.urgent.lock().contains(&shard)) {
+                if self.woken.try_recv() == Err(TryRecvError::Disconnected) {
+                    return ControlFlow::Break(());
+                }
+                next = self.step(shard, &*checkpoint, cursor).and_then(|step| step.next);
+            }
+            self.urgent.lock().remove(&shard);
+        }
+        ControlFlow::Continue(())
     }
 }
 

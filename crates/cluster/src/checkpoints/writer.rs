@@ -134,6 +134,7 @@ fn run<S: StateMachine>(
                 let readers = readers(&**checkpoint)?;
                 inbox.control(Control::Restored(swap.shard, Box::new(machine), Box::new(members), readers));
             }
+            Job::Record(shard, record) => damage.save_record(shard, &record),
             Job::Drop(_, garbage) => drop(garbage),
             Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job()?)),
         }

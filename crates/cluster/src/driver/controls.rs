@@ -34,6 +34,8 @@ impl<S: StateMachine> Driver<S> {
                     self.node.runner.on_event(now, Event::Transfer { shard, to });
                 }
                 Control::Installed(shard, machine, readers) => self.on_installed(now, shard, machine, readers),
+                // The operator may no longer wait.
+                Control::Trust(shard, who, reply) => drop(reply.send(self.trust(shard, &who))),
                 Control::StillRestoring(id) => {
                     if self.node.runner.replica.members(RECORDS).restores().last == Some(id) {
                         self.restore_heard = now.mono;

@@ -8,7 +8,6 @@ use std::time::Instant;
 use base::machine::StateMachine;
 use base::{Millis, ShardId};
 use replica::Now;
-use replica::digests::Comparison;
 use replica::leadership::RECORDS;
 use replica::time::Agreement;
 use replica::triage::{Condition, DiskHealth};
@@ -23,13 +22,10 @@ use crate::health::state::Observed;
 /// Largest difference between a schedule clock and the agreed time that raises no alarm.
 const SCHEDULE_SKEW_MAX: Millis = Millis(10_000);
 
-/// Time in which the reports of the other voters usually decide between two members that differ.
-const DISPUTE_MAX: Millis = Millis(3_000);
-
 impl<S: StateMachine> Driver<S> {
     /// Performs a tick of the node.
     pub(super) fn examine(&mut self, now: Now) {
-        self.report_differences(now);
+        self.follow_disputes(now);
         self.report_damage();
         let checkpoint_bytes = self.state.health.measured.lock().checkpoint_bytes.unwrap_or_default();
         let condition = Condition {
@@ -45,7 +41,7 @@ impl<S: StateMachine> Driver<S> {
         };
         self.node.tick(now, &condition);
         if !self.state.is_alone {
-            *self.state.health.digests.lock() = self.node.runner.replica.digests();
+            *self.state.health.testimonies.lock() = self.node.runner.replica.testimonies();
         }
         if self.node.take_news() {
             report_to_all(&self.state);
@@ -69,28 +65,6 @@ impl<S: StateMachine> Driver<S> {
         if self.state.health.alarms.is_raised(AlarmKind::LogIncomplete) && is_rebuilt() {
             announce(&self.state, AlarmKind::LogIncomplete, None);
         }
-    }
-
-    /// A shard that differs from the majority counts as damaged. Without a majority, only an operator can decide.
-    fn report_differences(&mut self, now: Now) {
-        let mut dispute = None;
-        for (shard, comparison) in self.node.runner.replica.differences() {
-            match comparison {
-                Comparison::Outvoted { at } => self.state.checkpoints.damage.note_divergence(shard, at),
-                Comparison::Disputed { with } => dispute = Some((shard, with)),
-                Comparison::Equal | Comparison::Confirmed => {}
-            }
-        }
-        self.disputed_since = dispute.map(|_| self.disputed_since.unwrap_or(now.mono));
-        let lasts = self.disputed_since.is_some_and(|since| now.mono - since >= DISPUTE_MAX);
-        let text = dispute.filter(|_| lasts).map(|(shard, with)| {
-            format!(
-                "the state of shard {shard} differs from that on {}, and no majority agrees with either; start the \
-                 missing voters with their data, or see \"Replicas differ\" in docs/operate/failures.md",
-                self.state.membership.name(with)
-            )
-        });
-        announce(&self.state, AlarmKind::ReplicasDiffer, text);
     }
 
     fn report_damage(&mut self) {

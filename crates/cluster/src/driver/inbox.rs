@@ -53,6 +53,8 @@ pub(crate) enum Control<S: StateMachine> {
     Recalled(Box<Recall>),
     /// Transfer the leadership of a group, if this node is the leader.
     Transfer(ShardId, u64),
+    /// Decide the disputes of one shard, or of all, for this node, as the named operator asks.
+    Trust(Option<ShardId>, String, tokio::sync::oneshot::Sender<Result<String, crate::admin::action::Refused>>),
     /// The node that runs the current restore has reported.
     StillRestoring(RestoreId),
     /// Stop: answer waiting clients, write a last checkpoint, end.

@@ -7,6 +7,7 @@
 //! shards beside it. Other threads reach the loop through its `inbox`, and `controls` handles their reports.
 
 mod controls;
+mod disputes;
 pub(crate) mod hooks;
 mod illness;
 pub(crate) mod inbox;
@@ -38,6 +39,7 @@ use storage::StorageError;
 use storage::identity::Identity;
 
 use crate::checkpoints::fetches::Fetches;
+use crate::checkpoints::scrub::Scrub;
 use crate::checkpoints::writer::CheckpointJobs;
 use crate::config::NodeConfig;
 use crate::driver::hooks::{LoopHooks, SharedObserver};
@@ -90,6 +92,7 @@ pub(crate) struct Driver<S: StateMachine> {
     pool: Pool<S>,
     background: CheckpointJobs,
     fetches: Fetches<S>,
+    scrub: Scrub,
     spills: Sender<(ShardId, SpillJob)>,
     log: Sender<LogJob>,
     /// When the job of the log in progress began.
@@ -115,8 +118,8 @@ pub(crate) struct Driver<S: StateMachine> {
     recall: ReceivedRecalls,
     /// The shards whose damage was reported.
     damaged: BTreeSet<ShardId>,
-    /// Since when this node differs from another one without a majority for either.
-    disputed_since: Option<Mono>,
+    /// The shards in which this node has a dispute, and since when this process knows that.
+    disputed_since: BTreeMap<ShardId, Mono>,
     /// Files of the log are missing. The node stops with this error after a last checkpoint.
     incomplete: Option<StorageError>,
     stopping: bool,

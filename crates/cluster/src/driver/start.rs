@@ -19,6 +19,7 @@ use crate::checkpoints::scans::Scans;
 use crate::checkpoints::scrub::Scrub;
 use crate::checkpoints::writer::CheckpointJobs;
 use crate::config::{Data, Durability, NodeConfig};
+use crate::driver::disputes::read_record;
 use crate::driver::hooks::LoopHooks;
 use crate::driver::inbox::Control;
 use crate::driver::pool::Pool;
@@ -50,8 +51,9 @@ impl<S: StateMachine> Driver<S> {
         for (shard, restored) in &shards {
             state.checkpoints.visibility.set(*shard, restored.index, state.clock.now().mono);
         }
-        for restored in shards.values_mut() {
+        for (shard, restored) in &mut shards {
             prepare(&mut restored.machine);
+            restored.record = folder.map(|folder| read_record(folder, *shard)).unwrap_or_default();
         }
         let members = shards.iter().map(|(shard, restored)| (*shard, restored.members.clone())).collect();
         state.backups.staging.load(&members).map_err(NodeError::Storage)?;
@@ -95,6 +97,7 @@ impl<S: StateMachine> Driver<S> {
             pool,
             background,
             fetches,
+            scrub,
             spills,
             log,
             logging_since: None,
@@ -110,7 +113,7 @@ impl<S: StateMachine> Driver<S> {
             configured: BTreeSet::new(),
             recall: ReceivedRecalls::default(),
             damaged: BTreeSet::new(),
-            disputed_since: None,
+            disputed_since: BTreeMap::new(),
             incomplete: None,
             stopping: false,
             last_led: None,
@@ -145,7 +148,19 @@ impl<S: StateMachine> Driver<S> {
         driver.publish(if gives_up { Stage::Starting("joining another cluster".into()) } else { Stage::Stopped });
         *driver.state.checkpoints.rows.lock() = None;
         let Driver {
-            config, state, prepare, observe, node, background, fetches, spills, log, threads, incomplete, ..
+            config,
+            state,
+            prepare,
+            observe,
+            node,
+            background,
+            fetches,
+            scrub,
+            spills,
+            log,
+            threads,
+            incomplete,
+            ..
         } = driver;
         drop((fetches, spills, scrub, node, background, log));
         let ended: Vec<_> = threads.into_iter().map(JoinHandle::join).collect();

@@ -21,7 +21,7 @@ fn report<S: StateMachine>(state: &State<S>) -> Report {
     let (missing, behind, overdrafts) = (state.missing(), members_behind(state), state.overdrafts());
     let refused_snapshot = *state.health.refused_snapshot.lock();
     let sync = state.health.observed.lock().disk.sync;
-    let digests = state.health.digests.lock().clone();
+    let testimonies = state.health.testimonies.lock().clone();
     let now = state.clock.now();
     let status = state.published.status.borrow();
     Report {
@@ -45,7 +45,7 @@ fn report<S: StateMachine>(state: &State<S>) -> Report {
         refused_snapshot,
         sync,
         memory: state.health.memory(),
-        digests,
+        testimonies,
         overdrafts,
     }
 }
@@ -101,7 +101,7 @@ impl<S: StateMachine> State<S> {
         let mut reports = self.health.reports.lock();
         let now = self.clock.now();
         self.health.may_lack_memory.fetch_or(report.has(AlarmKind::MemoryCritical), Ordering::Relaxed);
-        self.inbox.control(NodeControl::Reported(from, now.mono, report.vitals(), report.digests.clone()));
+        self.inbox.control(NodeControl::Reported(from, now.mono, report.vitals(), report.testimonies.clone()));
         if members.iter().next().is_none() {
             // This node has not loaded its members yet. The next report can take long.
             reports.insert(from, (now.mono, report));

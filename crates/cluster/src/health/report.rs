@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base::codec::{Malformed, Reader, Write};
 use base::{Incarnation, Index, Millis, ScheduleTime, ShardId, Term};
-use replica::digests::Digests;
+use replica::disputes::{Record, Testimony};
 use replica::triage::Vitals;
 use replica::{Configuration, Member, Progress, ShardStatus};
 
@@ -78,8 +78,8 @@ pub struct Report {
     pub(crate) sync: Option<Millis>,
     /// Memory in use, in bytes.
     pub(crate) memory: Option<u64>,
-    /// See [`replica::Replica::digests`].
-    pub(crate) digests: Vec<Digests>,
+    /// See [`replica::Replica::testimonies`].
+    pub(crate) testimonies: Vec<Testimony>,
     pub(crate) overdrafts: Overdrafts,
 }
 
@@ -182,8 +182,8 @@ impl Report {
         more.put_option(self.memory);
         self.refused_snapshot.into_iter().for_each(|needed| more.put_varint(needed));
         bytes.put_bytes(&more);
-        bytes.put_varint(self.digests.len() as u64);
-        for digests in &self.digests {
+        bytes.put_varint(self.testimonies.len() as u64);
+        for Testimony { digests, .. } in &self.testimonies {
             bytes.put_varint(digests.len() as u64);
             for (index, digest) in digests {
                 bytes.put_varint(index.0);
@@ -194,6 +194,10 @@ impl Report {
             bytes.put_varint(used);
             bytes.put_varint(margin);
             bytes.put_varint(unsaved);
+        }
+        for Testimony { record, is_damaged, .. } in &self.testimonies {
+            bytes.put_u8(u8::from(*is_damaged));
+            bytes.put_bytes(&record.encode());
         }
         bytes
     }
@@ -241,13 +245,21 @@ impl Report {
         let notes = more.bytes()?;
         let (sync, memory) = (more.option()?.map(Millis), more.option()?);
         let refused_snapshot = (!more.is_empty()).then(|| more.varint()).transpose()?;
-        let mut digests = Vec::new();
+        // A report of 0.6 does not say which shard is damaged.
+        let is_damaged = alarms.iter().any(|(kind, ..)| *kind == AlarmKind::Damaged);
+        let mut testimonies = Vec::new();
         for _ in 0..count(&mut reader)? {
             let of_shard = (0..count(&mut reader)?).map(|_| Ok((Index(reader.varint()?), reader.u64()?)));
-            digests.push(of_shard.collect::<Result<_, Malformed>>()?);
+            let digests = of_shard.collect::<Result<_, Malformed>>()?;
+            testimonies.push(Testimony { digests, record: Record::default(), is_damaged });
         }
         let mut next = || Ok(Overdraft { used: reader.varint()?, margin: reader.varint()?, unsaved: reader.varint()? });
         let overdrafts = Overdrafts { memory: next()?, disk: next()? };
+        if !reader.is_empty() {
+            for testimony in &mut testimonies {
+                (testimony.is_damaged, testimony.record) = (reader.u8()? != 0, Record::decode(reader.bytes()?)?);
+            }
+        }
         // Newer versions may append fields.
         Ok(Report {
             build,
@@ -270,7 +282,7 @@ impl Report {
             refused_snapshot,
             sync,
             memory,
-            digests,
+            testimonies,
             overdrafts,
         })
     }
@@ -361,7 +373,10 @@ mod tests {
             refused_snapshot: Some(9),
             sync: Some(Millis(8)),
             memory: Some(1 << 30),
-            digests: vec![Digests::from([(Index(9), u64::MAX)]), Digests::new()],
+            testimonies: vec![
+                Testimony { digests: [(Index(9), u64::MAX)].into(), record: Record::lost(), is_damaged: true },
+                Testimony::default(),
+            ],
             overdrafts: Overdrafts {
                 memory: Overdraft { used: 9, margin: 10, unsaved: 0 },
                 disk: Overdraft { used: 0, margin: 1 << 30, unsaved: 11 },
@@ -370,8 +385,13 @@ mod tests {
         let bytes = report.encode();
         assert_eq!(Report::decode(&bytes).as_ref(), Ok(&report));
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
-        assert_eq!(Report::decode(&later), Ok(report), "a newer version may append fields");
-        assert!((0..bytes.len()).all(|length| Report::decode(&bytes[..length]).is_err()));
+        assert_eq!(Report::decode(&later).as_ref(), Ok(&report), "a newer version may append fields");
+        let shorter: Vec<_> = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok()).collect();
+        let mut released = report;
+        for testimony in &mut released.testimonies {
+            (testimony.record, testimony.is_damaged) = (Record::default(), true);
+        }
+        assert_eq!(shorter, [released], "a report of 0.6 ends before the records");
         assert_eq!(Report::build_of(&bytes[..6]).as_deref(), Ok("1.2.3"));
         assert!(!is_late(Millis(10), Millis(5)) && is_late(Millis(11), Millis(5)));
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use base::{Mono, ShardId};
 use parking_lot::Mutex;
-use replica::digests::Digests;
+use replica::disputes::Testimony;
 use replica::time::Agreement;
 use replica::triage::DiskHealth;
 use storage::identity::Identity;
@@ -32,8 +32,8 @@ pub(crate) struct HealthState {
     /// Receives the notes of each health report of another member.
     pub(crate) on_notes: OnceLock<Box<dyn Fn(&[u8]) + Send + Sync>>,
     pub(crate) observed: Mutex<Observed>,
-    /// The digests of the shards at the last tick.
-    pub(crate) digests: Mutex<Vec<Digests>>,
+    /// The testimonies about the shards at the last tick.
+    pub(crate) testimonies: Mutex<Vec<Testimony>>,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
     /// The limit of `space-low` and the size of SQLite's logs at that check, in bytes.

@@ -266,6 +266,7 @@ async fn roles_are_looked_at_wherever_an_action_is_asked_for() {
             ann.leave(true).await.map(drop),
             ann.hand_over(None, &target, LONG).await.map(drop),
             ann.step_down(HOLD).await.map(drop),
+            ann.trust(other, None).await.map(drop),
         ];
         for (number, refused) in refused.into_iter().enumerate() {
             assert_eq!(

@@ -103,6 +103,7 @@ pub(super) fn problem(refused: &Refused) -> Box<Problem> {
         Refused::UnknownToken(_) => Code::UnknownToken,
         Refused::TooManyTokens(_) => Code::TooManyTokens,
         Refused::NotAllowed(_) => Code::OperatorRequired,
+        Refused::NotTrusted(_) => Code::NotTrusted,
         Refused::Unknown => Code::OutcomeUnknown,
     };
     let problem = Problem::new(code, refused.to_string());

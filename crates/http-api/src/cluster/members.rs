@@ -3,7 +3,7 @@
 
 use api::v1::cluster::members::{
     ACTION_MS_MAX, ADDRESSES_MAX, ActionDone, AddedMember, FailedContact, JoinRequest, Joined, LeaveRequest,
-    MemberRequest, QuorumCheck, QuorumNumbers, ReplaceRequest, StepDownRequest, TransferRequest,
+    MemberRequest, QuorumCheck, QuorumNumbers, ReplaceRequest, StepDownRequest, TransferRequest, TrustRequest,
 };
 use api::{ApiResult, Code, Problem};
 use auth::Action;
@@ -72,6 +72,14 @@ pub(crate) fn routes() -> Vec<Route> {
         .audited("member")
         .query(&["actionWait"])
         .takes::<ReplaceRequest>()
+        .returns::<ActionDone>(200),
+        Route::new(Method::POST, "/cluster/members/{node}/trust", Action::AdministerCluster, |ctx, call, node| {
+            Box::pin(trust(&ctx.shards, call, node))
+        })
+        .named("trustMember", "Keep a member's state when replicas differ")
+        .audited("member")
+        .query(&["actionWait"])
+        .may_take::<TrustRequest>()
         .returns::<ActionDone>(200),
         Route::new(Method::POST, "/cluster/leader/transfer", Action::Operate, |ctx, call, _| {
             Box::pin(transfer(&ctx.shards, call))
@@ -187,6 +195,13 @@ async fn replace(shards: &Shards, call: &Call, member: &str) -> ApiResult<Reply>
     check_address(&address)?;
     let member = member.to_owned();
     perform(shards, call, |node| async move { node.replace(&member, &address).await }).await.map(reply)
+}
+
+/// Decides disputes for a member. The members that differ from it discard their states.
+async fn trust(shards: &Shards, call: &Call, member: &str) -> ApiResult<Reply> {
+    let TrustRequest { shard } = body(call)?;
+    let member = member.to_owned();
+    perform(shards, call, |node| async move { node.trust(&member, shard.map(ShardId)).await }).await.map(reply)
 }
 
 /// Transfers leadership to another node.

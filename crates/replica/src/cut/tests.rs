@@ -128,6 +128,7 @@ fn replica(id: u64) -> Replica<Counter, Connected> {
         members: Members::of_voters((1..=3).map(|id| Member { id, name: id.to_string(), ..Member::default() })),
         hard_state: HardState::default(),
         entries: Vec::new(),
+        record: Default::default(),
         log_leads_here: true,
     };
     Replica::new(config, [SENDER, RECEIVER].map(|id| (id, shard(id)))).expect("the logs are complete")

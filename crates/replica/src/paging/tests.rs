@@ -162,6 +162,7 @@ impl Single {
             members: Members::of_voters([Member { id: 1, name: "a".into(), ..Member::default() }]),
             hard_state: HardState::default(),
             entries: Vec::new(),
+            record: Default::default(),
             log_leads_here: true,
         };
         let replica = Replica::new(config, [(SHARD, shard)]).expect("the log is complete");

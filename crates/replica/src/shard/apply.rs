@@ -98,6 +98,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             }
             let found_no_work = |outcomes: &[S::Outcome]| outcomes.iter().all(|outcome| machine.found_nothing(outcome));
             match request.retry {
+                // The state that prevails may have another outcome.
+                _ if self.record.is_in_doubt() => refuse(fx, client, Unavailable::Unknown),
                 Some(retry) if retry.deadline > now.mono && found_no_work(&outcomes) && self.stamper.is_none() => {
                     // Only a leader wakes waiting requests.
                     refuse(fx, client, Unavailable::NoLeader);

@@ -1,23 +1,20 @@
-//! Whether a shard keeps up with its log, and whether its state equals that of the other members.
-
-use std::collections::BTreeMap;
+//! Whether a shard keeps up with its log.
 
 use base::Mono;
 use base::machine::StateMachine;
 use consensus::codec::MEMBERS;
 
-use crate::digests::{Comparison, Digests, compare};
 use crate::event::Client;
 use crate::shard::Shard;
 
 impl<S: StateMachine, C: Client> Shard<S, C> {
     pub(crate) fn is_behind(&self) -> bool {
-        self.catch_up.is_behind() || self.installing.is_some() || self.is_blocked()
+        self.catch_up.is_behind() || self.installing.is_some() || self.is_blocked() || self.record.is_disputed()
     }
 
     /// Returns whether this replica cannot serve: its next entry needs unreadable rows, or its state is wrong.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.paging.is_blocked() || self.is_outvoted()
+        self.paging.is_blocked() || self.record.outvoted_at.is_some()
     }
 
     pub(crate) fn is_save_overdue(&self) -> bool {
@@ -66,30 +63,5 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let mut members = self.group.progress();
         members.retain(|member| will_vote(member.id));
         self.pacing.tick(now, self.group.status().last, &members);
-    }
-
-    pub(crate) fn digests(&self) -> Digests {
-        self.digests.with_last(self.applied, self.machine.as_ref().and_then(S::digest))
-    }
-
-    /// Compares the state with that of the other members.
-    pub(crate) fn compare<'a>(&mut self, of: impl Fn(u64) -> Option<&'a Digests>) {
-        if !self.is_outvoted() {
-            let group = &self.members.configuration;
-            let others: BTreeMap<_, _> = group.members().into_iter().filter_map(|id| Some((id, of(id)?))).collect();
-            let own = self.digests();
-            self.comparison = compare(self.config.id, &own, &others, group);
-            if let Comparison::Disputed { with } = self.comparison {
-                self.digests.on_disputed(&own, others[&with]);
-            }
-        }
-    }
-
-    pub(crate) fn comparison(&self) -> Comparison {
-        self.comparison
-    }
-
-    pub(super) fn is_outvoted(&self) -> bool {
-        matches!(self.comparison, Comparison::Outvoted { .. })
     }
 }

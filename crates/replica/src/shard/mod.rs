@@ -2,12 +2,13 @@
 //!
 //! This file has the state. A write passes through `submit`, `propose` and `apply`, and `turn` calls these steps in
 //! their order. `queries` answers reads, and `waiting` holds long polls open. `control` proposes the entries about
-//! members and restores, and `snapshots` saves and replaces the state.
+//! members and restores, `snapshots` saves and replaces the state, and `dispute` compares it with the others.
 
 mod apply;
 mod clocks;
 mod condition;
 mod control;
+mod dispute;
 mod propose;
 mod queries;
 pub(crate) mod requests;
@@ -27,7 +28,8 @@ use consensus::{Group, LostLog, Message, Progress, Role, SnapshotOf, Status, Tic
 use crate::batch::{Batch, Pending};
 use crate::catch_up::{CatchUp, Followers};
 use crate::config::ReplicaConfig;
-use crate::digests::{Comparison, DigestLog};
+use crate::digests::DigestLog;
+use crate::disputes::Record;
 use crate::event::{Client, ShardStatus, Write};
 use crate::members::Members;
 use crate::outages::Outages;
@@ -89,6 +91,7 @@ pub(crate) struct Start<S> {
     pub(crate) members: Members,
     /// The hard state in the log.
     pub(crate) hard_state: HardState,
+    pub(crate) record: Record,
 }
 
 pub(crate) struct Shard<S: StateMachine, C> {
@@ -116,7 +119,9 @@ pub(crate) struct Shard<S: StateMachine, C> {
     agreement: Agreement,
     pub(crate) outages: Outages,
     digests: DigestLog,
-    comparison: Comparison,
+    record: Record,
+    /// The node has found damage in the checkpoint.
+    pub(crate) is_damaged: bool,
     pub(crate) pacing: Pacing,
     /// Set while this node leads and accepts writes.
     stamper: Option<Stamper>,
@@ -169,7 +174,7 @@ pub(crate) struct Shard<S: StateMachine, C> {
 
 impl<S: StateMachine, C: Client> Shard<S, C> {
     pub(crate) fn new(id: ShardId, config: ReplicaConfig, group: Group, start: Start<S>) -> Shard<S, C> {
-        let Start { machine, applied, members, hard_state } = start;
+        let Start { machine, applied, members, hard_state, record } = start;
         let status = group.status();
         let stamps = machine.stamps();
         Shard {
@@ -192,7 +197,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             agreement: Agreement::default(),
             outages: Outages::default(),
             digests: DigestLog::default(),
-            comparison: Comparison::Equal,
+            record,
+            is_damaged: false,
             pacing: Pacing::default(),
             stamper: None,
             must_open: false,
@@ -254,7 +260,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             applied_term: self.applied_term,
             lease_clock: self.applied_stamps.lease,
             checkpoint: self.checkpoint,
-            ready: self.takes_writes(),
+            ready: self.takes_writes() && !self.record.is_disputed(),
             confirmed: self.reads.confirmed().filter(|_| self.status.role == Role::Leader),
             alone: self.group.is_alone(),
             installing: self.installing.is_some(),

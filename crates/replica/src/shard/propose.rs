@@ -84,7 +84,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     pub(super) fn next_proposal(&mut self, now: Now) -> Option<Mono> {
         // A tick notices the end of a transfer.
-        if !self.may_stamp() || self.group.is_transferring() || self.is_blocked() {
+        if !self.may_stamp() || self.group.is_transferring() || self.is_blocked() || self.record.is_disputed() {
             return None;
         }
         let agreed = self.agreed(now);

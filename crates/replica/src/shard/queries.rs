@@ -59,7 +59,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     pub(super) fn send_reply(&mut self, now: Now, reply: UnconfirmedReply<S, C>, fx: &mut Effects<S, C>) {
         match reply {
-            _ if self.is_outvoted() => refuse(fx, reply.into_client(), Unavailable::TooStale),
+            _ if self.record.is_in_doubt() => refuse(fx, reply.into_client(), Unavailable::TooStale),
             // Entries that were applied since may have added work.
             UnconfirmedReply::Nothing(position, outcomes, client) => {
                 fx.replies.push((client, Reply::Applied { position, outcomes }));
@@ -102,6 +102,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             && let Some(request) = self.paging.next_ready(&mut passed, |held| held.prepare(machine))
         {
             match request {
+                AwaitsRows::Query(read) if self.record.is_in_doubt() => refuse(fx, read.client, Unavailable::TooStale),
                 AwaitsRows::Query(read) => self.answer_query(read, fx),
                 AwaitsRows::Write(operations, wait, client) => self.submit(now, operations, wait, client, fx),
             }

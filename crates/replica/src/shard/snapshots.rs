@@ -57,7 +57,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         self.frozen = None;
         self.paging.on_unloaded();
-        (self.digests, self.comparison) = Default::default();
+        self.digests = Default::default();
         self.machine.take()
     }
 

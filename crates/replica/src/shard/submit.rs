@@ -27,7 +27,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if self.is_held_by_restore {
             return refuse(fx, client, Unavailable::Restoring);
         }
-        if !self.takes_writes() {
+        if !self.takes_writes() || self.record.is_disputed() {
             return refuse(fx, client, Unavailable::NoLeader);
         }
         if !prepare_refusals(self.loaded_mut(), &operations) {

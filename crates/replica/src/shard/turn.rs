@@ -4,7 +4,6 @@ use base::Mono;
 use base::machine::StateMachine;
 use consensus::{Role, Ticket};
 
-use crate::digests::Comparison;
 use crate::event::{Client, Effects, MustSync, Now, Transition, Unavailable};
 use crate::pacing::Pacing;
 use crate::shard::requests::{refuse, unavailable};
@@ -91,14 +90,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     fn work(&mut self, now: Now, fx: &mut Effects<S, C>) -> Result<(), Fault> {
         self.apply_committed(now, fx)?;
         while self.installing.is_none() && self.group.has_work() {
-            let mut work = self.group.work();
+            let work = self.group.work();
             let shard = self.id;
-            if let Comparison::Disputed { .. } = self.comparison {
-                // A copy of this state would be a second vote for it, and could outvote the only intact member.
-                for withheld in work.messages.extract_if(.., |message| message.snapshot().is_some()) {
-                    self.group.on_snapshot_sent(withheld.to(), false);
-                }
-            }
             fx.messages.extend(work.messages.into_iter().map(|message| (shard, message)));
             if let Some(snapshot) = work.snapshot {
                 self.begin_install(snapshot, work.ticket, work.hard_state, work.entries, work.messages_after_sync, fx);

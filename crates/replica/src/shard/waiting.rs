@@ -91,6 +91,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         if self.is_blocked() {
             self.give_up_proposals(fx);
+        }
+        if self.is_blocked() || self.record.is_disputed() {
             let unproposed: Vec<_> = self.batch.drain().collect();
             self.fail(unproposed, Unavailable::NoLeader, fx);
         }

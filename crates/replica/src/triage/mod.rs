@@ -8,7 +8,7 @@
 //! | full disk | leaves the leadership to others, and refuses reads | the same |
 //! | far more memory in use than others | leaves the leadership to others | accept new tasks |
 //! | stalls on and off | leaves the leadership to a steady majority | transfer no group to it |
-//! | wrong state | serves nothing, and counts as damaged | |
+//! | wrong state, see [`crate::disputes`] | serves nothing, and counts as damaged | |
 //! | damaged checkpoint | leaves the leadership to others, and requests a snapshot | transfer no group to it |
 //!
 //! Members learn about each other from [`Vitals`]. [`crate::time`] deals with wrong clocks.
@@ -24,8 +24,9 @@ use base::{Millis, ScheduleTime, ShardId};
 pub use self::disk::{DiskHealth, HUNG_AFTER, SYNC_MAX};
 use self::disk::{DiskWatch, SYNC_FAST};
 use self::rebuilds::{Others, Rebuilds};
+use crate::disputes::Testimony;
 use crate::event::{Client, Now};
-use crate::leadership::{Leadership, RECORDS};
+use crate::leadership::{Leadership, RECORDS, successor};
 use crate::replica::Replica;
 
 /// A disk is outpaced by disks that are more than this many times faster.
@@ -136,6 +137,7 @@ impl Triage {
         now: Now,
         condition: &Condition,
         backlog: &Backlog,
+        testimonies: &BTreeMap<u64, Vec<Testimony>>,
         replica: &mut Replica<S, C>,
         leadership: &mut Leadership,
     ) -> bool {
@@ -183,7 +185,7 @@ impl Triage {
         if condition.is_low_on_memory && !ill.is_empty() {
             replica.keep_no_log_for(&ill);
         }
-        let rebuilding = self.rebuild(now, condition, &others, replica);
+        let rebuilding = self.rebuild(now, condition, &others, testimonies, replica);
         let is_flooded = backlog.bytes >= BACKLOG_BYTES_MAX;
         replica.set_congested(disk.is_hung() || is_flooded, &rebuilding);
         is_stuck || (disk.is_hung() && others_suffice)
@@ -195,12 +197,28 @@ impl Triage {
         now: Now,
         condition: &Condition,
         others: &Others,
+        testimonies: &BTreeMap<u64, Vec<Testimony>>,
         replica: &mut Replica<S, C>,
     ) -> BTreeSet<ShardId> {
         let mut rebuilding = BTreeSet::new();
         self.rebuilds.retain(&condition.damaged);
         for shard in replica.shards() {
             let leader = replica.leader(shard);
+            // Damage in another shard must not keep the winner of a dispute from leading and rebuilding this one.
+            let has_lost = condition.damaged.contains(&shard) && replica.shard(shard).record().is_in_doubt();
+            let is_right = |id: &u64| {
+                let theirs = testimonies.get(id).and_then(|all| all.get(usize::from(shard.0)));
+                theirs.is_some_and(|theirs| !theirs.is_damaged && !theirs.record.is_in_doubt())
+            };
+            let in_shard = has_lost.then(|| others.by(is_right));
+            let others = in_shard.as_ref().unwrap_or(others);
+            if has_lost && leader == self.me && !replica.is_transferring(shard) {
+                let mut progress = replica.progress(shard);
+                progress.retain(|member| others.intact.contains(&member.id));
+                if let Some(heir) = successor(self.me, &progress, u64::MAX) {
+                    replica.shard_mut(shard).group_mut().transfer_to(heir);
+                }
+            }
             // With outdated members, this node could wait for ever for a voter that was replaced.
             let may_wait = condition.damaged.contains(&shard)
                 && (others.can_spare(self.me, leader, &replica.members(shard).configuration)

@@ -64,6 +64,12 @@ pub(super) struct Others {
 }
 
 impl Others {
+    /// Returns the same members, divided by another test.
+    pub(super) fn by(&self, is_intact: impl Fn(&u64) -> bool) -> Others {
+        let (intact, damaged) = self.intact.union(&self.damaged).copied().partition(is_intact);
+        Others { intact, damaged }
+    }
+
     /// Whether the member `me` can wait for a snapshot from `leader`.
     pub(super) fn can_spare(&self, me: u64, leader: u64, configuration: &Configuration) -> bool {
         // Damaged members with lower ids go first, so they may be waiting too.

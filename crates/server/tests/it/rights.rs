@@ -177,6 +177,7 @@ pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Operator, "POST /cluster/members/{node}/promote"),
     (Operator, "POST /cluster/members/{node}/replace"),
     (Operator, "POST /cluster/reload"),
+    (Root, "POST /cluster/members/{node}/trust"),
     (Root, "PUT /cluster/snapshot"),
     (Root, "GET /cluster/debug-bundle"),
     (Root, "GET /cluster/tokens"),

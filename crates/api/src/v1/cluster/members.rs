@@ -76,6 +76,14 @@ pub struct StepDownRequest {
     pub hold_ms: Option<u64>,
 }
 
+/// The decision of disputes for a member.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
+pub struct TrustRequest {
+    /// The shard. If absent, all shards in which the member has a dispute.
+    pub shard: Option<u16>,
+}
+
 /// A finished action on the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]

@@ -33,14 +33,15 @@ impl Inspection {
 
     /// Why the cluster cannot rely on the member `id` although it is reachable.
     pub(crate) fn why_unfit(&self, id: u64) -> Option<String> {
-        let is_damaged = (id == self.id || self.is_connected(id)) && self.alarm_of(id, AlarmKind::Damaged).is_some();
+        let has = |alarm| (id == self.id || self.is_connected(id)) && self.alarm_of(id, alarm).is_some();
         let connecting = || self.unreported.contains(&id).then(|| "not connected in both directions".into());
         let hung = self.hung_disk(id).map(|_| "its disk does not respond".into());
-        let damaged = is_damaged.then(|| "its data is damaged".into());
+        let damaged = has(AlarmKind::Damaged).then(|| "its data is damaged".into());
+        let differs = has(AlarmKind::ReplicasDiffer).then(|| "its state differs from that of another member".into());
         // Leaders keep little log for a member with a slow disk, so it can need a snapshot at any time.
         let slow = || self.alarm_of(id, AlarmKind::SlowStorage).map(|_| "its disk is slow".into());
         let stalling = || self.alarm_of(id, AlarmKind::Stalling).map(|_| "it stalls on and off".into());
-        hung.or(damaged).or_else(|| self.why_behind(id)).or_else(slow).or_else(stalling).or_else(connecting)
+        hung.or(damaged).or(differs).or_else(|| self.why_behind(id)).or_else(slow).or_else(stalling).or_else(connecting)
     }
 
     /// The text of a member's alarm for a hung disk.
