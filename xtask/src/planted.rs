@@ -32,7 +32,11 @@ pub(crate) struct PlantedArgs {
 pub(crate) const BUGS: &str = "tools/sim/bugs";
 
 /// The simulator's options for a patch, by its first words. The first match counts. Paging needs a saved backlog.
-const OPTIONS: [(&str, &str); 3] = [
+const OPTIONS: [(&str, &str); 4] = [
+    (
+        "With a wrong replica",
+        "upgrade_ms=1 paging=0 nodes=3 diverge_ms=5000 crash_ms=10000 transfer_ms=5000 checkpoint_ms=500",
+    ),
     ("With paging of keys", "upgrade_ms=1 paging=1 floods=1 producers=4 workers=2 checkpoint_ms=500 bad_rows=5000"),
     ("With paging", "upgrade_ms=1 paging=1 producers=4 workers=2 checkpoint_ms=500 bad_rows=5000"),
     ("", "upgrade_ms=1 paging=0"),

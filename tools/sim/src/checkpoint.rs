@@ -74,6 +74,14 @@ impl SimCheckpoint {
         QueueMachine::restore(info, &mut *self.rows()).map_err(|Unreadable(what)| refused(&meta, what))
     }
 
+    /// Changes rows of a checkpoint that has no unsynced transaction, as a fault would.
+    pub(crate) fn change_unnoticed(&mut self, changes: &Changes) {
+        for image in [&mut self.cached, &mut self.durable] {
+            let meta = image.meta().expect("it is in memory").unwrap_or_default();
+            image.write(changes).and_then(|()| image.commit(&meta)).expect("rows in memory can be written");
+        }
+    }
+
     /// Makes the first `count` transactions durable.
     fn sync(&mut self, count: usize) -> Result<(), StorageError> {
         for (changes, meta) in self.unsynced.drain(..count) {

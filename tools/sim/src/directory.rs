@@ -11,12 +11,14 @@ use queue::listing::{Listing, Reached};
 use queue::{Payload, TaskId, TaskView};
 use replica::RestoreId;
 use replica::RestoreShard;
+use replica::disputes::Record;
 use replica::forming::{ClusterId, Proposal};
 use storage::checkpoint::{Checkpoint, MemoryCheckpoint, Meta, RowReader};
 use storage::wal::ExtentFile;
 
 use crate::checkpoint::SimCheckpoint;
 use crate::disk::SimDisk;
+use crate::disputes::Wrong;
 
 /// The log of one shard on one node, as the simulator has seen it written.
 #[derive(Clone, Default)]
@@ -103,6 +105,10 @@ pub(crate) struct Directory {
     pub damaged: Option<u64>,
     /// The shards whose checkpoints the node knows to be damaged. Only fetches fail to read their rows.
     pub rotten: BTreeSet<ShardId>,
+    /// The shards whose states are wrong.
+    pub wrong: BTreeMap<ShardId, Wrong>,
+    /// The saved part of the node in the disputes of each shard.
+    pub records: BTreeMap<ShardId, Record>,
     /// It replaces a lost one.
     pub replaces: bool,
     /// The last process stopped because the disk was full.
@@ -123,9 +129,11 @@ impl Directory {
         ExtentFile::new(self.root.clone(), self.id)
     }
 
-    /// Returns whether no bit of the log has flipped, and no part of it is missing.
+    /// Returns whether no bit of the log has flipped, no part of it is missing, and no state is wrong.
     pub(crate) fn is_intact(&self) -> bool {
-        self.damaged.is_none() && self.extent().missing(&self.disk).is_ok_and(|missing| missing.is_none())
+        self.damaged.is_none()
+            && self.wrong.is_empty()
+            && self.extent().missing(&self.disk).is_ok_and(|missing| missing.is_none())
     }
 
     pub(crate) fn log(&mut self, shard: ShardId) -> &mut WrittenLog {

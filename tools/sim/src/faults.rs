@@ -105,7 +105,9 @@ impl World {
         let replica = self.replica(leader).expect("it leads");
         let is_near = |voter: &&u64| {
             let is_up = |n: usize| n == leader || (self.nodes[n].process().is_some() && self.links[leader][n].up);
-            self.node_of(**voter).is_some_and(|n| is_up(n) && self.nodes[n].directory.damaged.is_none())
+            self.node_of(**voter).is_some_and(|n| {
+                is_up(n) && self.nodes[n].directory.damaged.is_none() && self.nodes[n].directory.wrong.is_empty()
+            })
         };
         let voters = |shard| &replica.members(shard).configuration.voters;
         voters(RECORDS).contains(&id)
@@ -146,10 +148,11 @@ impl World {
         }
     }
 
-    /// Performs the periodic work of nodes and operators: nodes look for members. Operators remove members, and empty
-    /// the data directories of removed and damaged nodes.
+    /// Performs the periodic work of nodes and operators: nodes look for members. Operators decide disputes, remove
+    /// members, and empty the data directories of removed and damaged nodes.
     pub(crate) fn housekeeping(&mut self) {
         self.find_members();
+        self.decide_disputes();
         if let Some(leader) = self.leader(RECORDS) {
             for id in self.faults.leaving.clone() {
                 self.remove(leader, id);

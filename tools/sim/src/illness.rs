@@ -22,7 +22,7 @@ impl World {
         let present = (0..self.nodes.len()).filter(|other| self.links[n][*other].up && self.links[*other][n].up);
         Condition {
             present: present.map(|other| self.nodes[other].directory.id).collect(),
-            damaged: self.nodes[n].directory.rotten.clone(),
+            damaged: self.damaged(n),
             ..Condition::default()
         }
     }
@@ -30,7 +30,7 @@ impl World {
     /// The flags that a node would report now.
     fn flags(&mut self, n: usize) -> Vitals {
         let disk = self.process(n).node.disk();
-        let is_damaged = !self.nodes[n].directory.rotten.is_empty();
+        let is_damaged = !self.damaged(n).is_empty();
         Vitals { is_slow: disk.is_slow, is_hung: disk.is_hung(), is_damaged, ..Vitals::default() }
     }
 
@@ -49,12 +49,12 @@ impl World {
     pub(crate) fn report(&mut self, from: usize, to: usize) {
         let wall = self.nodes[from].clock.now(self.time).wall;
         let vitals = Vitals { wall, sync: self.process(from).node.disk().sync, ..self.flags(from) };
-        let (id, digests) = (self.nodes[from].directory.id, self.process(from).node.runner.replica.digests());
+        let (id, testimonies) = (self.nodes[from].directory.id, self.process(from).node.runner.replica.testimonies());
         self.send(from, to, move |world, by| {
             world.arrive(to, 0, move |world| {
                 if world.connection(from, to) == Some(by) {
                     let at = world.nodes[to].clock.now(world.time).mono;
-                    world.control(to, Control::Reported(id, at, vitals, digests));
+                    world.control(to, Control::Reported(id, at, vitals, testimonies));
                 }
             });
         });
@@ -67,14 +67,6 @@ impl World {
         let is_long = since.is_some_and(|since| time > since + 2_000 * HUNG_AFTER.0);
         if is_long && !self.flags(n).is_hung {
             self.violate("H1", format!("n{} counts as healthy, although its disk does not respond", n + 1));
-        }
-    }
-
-    /// H2: no node believes that the members differ. I5 shows that they do not.
-    pub(crate) fn check_digests(&mut self, n: usize) {
-        let difference = self.process(n).node.runner.replica.differences().next();
-        if let Some((shard, comparison)) = difference {
-            self.violate("H2", format!("n{} finds {comparison:?} in shard {shard}", n + 1));
         }
     }
 
@@ -93,7 +85,8 @@ impl World {
 
     /// Whether all checkpoints are intact, and enough voters could replace one.
     pub(crate) fn may_rot(&self) -> bool {
-        let are_intact = self.nodes.iter().all(|node| node.directory.rotten.is_empty());
+        let are_intact =
+            self.nodes.iter().all(|node| node.directory.rotten.is_empty() && node.directory.wrong.is_empty());
         are_intact && self.group(RECORDS).is_some_and(|group| group.voters.len() >= VOTERS_MIN)
     }
 

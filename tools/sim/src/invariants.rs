@@ -249,7 +249,7 @@ impl World {
         };
         let usage = usage(machine);
         let (features, paged) = (upgrade::hash(machine, &usage), usage.paged_tasks);
-        let due = machine.next_due();
+        let (due, digest) = (machine.next_due(), machine.digest());
         let deadline = Deadline { time: due.schedule.map_or(u64::MAX, |time| time.0), is_exact: paged == 0 };
         let (state, past) = (hash(machine, due), past_deadline(due, machine.stamps()));
         let (schedule, passed) = (machine.stamps().schedule.0, self.time / 1_000);
@@ -265,6 +265,10 @@ impl World {
             if entries.len() > PAST_DEADLINE_ENTRIES_MAX {
                 return self.blame("due", n, at, &format!("never handles its deadline at {time} ms"));
             }
+        }
+        let is_right = !self.nodes[n].directory.wrong.contains_key(&at.0);
+        if is_right && *self.observed.digests.entry(at).or_insert(digest) != digest {
+            return self.blame("I5", n, at, "has another digest than other nodes");
         }
         let members = u64::from(crc32c(0, &self.process(n).node.runner.replica.members(at.0).encode()));
         let hash = mix_all(&[state, features, members]);

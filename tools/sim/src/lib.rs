@@ -10,7 +10,7 @@
 //! 3. `clients` send each `request`, and `edge` takes it through the cluster.
 //! 4. `network`, [`disk`], `checkpoint` and `clock` replace the environment.
 //! 5. `faults` is the nemesis, which speaks the language of [`script`]. `illness` has the faults of nodes that run on.
-//!    `pressure` makes room scarce, and `paging` leaves tasks on disk.
+//!    `pressure` makes room scarce, `paging` leaves tasks on disk, and `disputes` gives a replica a wrong state.
 //! 6. `invariants` compares every step with what `observed` has recorded.
 //! 7. [`run`] performs a run. [`record`] and `export` record it for the judge, and `restores` restores a backup
 //!    after it.
@@ -22,6 +22,7 @@ mod clients;
 mod clock;
 mod directory;
 pub mod disk;
+mod disputes;
 mod drivers;
 mod edge;
 mod export;

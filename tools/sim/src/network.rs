@@ -151,7 +151,7 @@ impl World {
         let member = message.to();
         let is_free = self.links[n][to].up && !self.process(n).sending.contains_key(&(member, shard));
         let snapshots = self.nodes[n].directory.checkpoint(shard).snapshots();
-        let Some(copy) = is_free.then(|| snapshots.take().ok()).flatten() else {
+        let Some(copy) = (is_free && self.may_copy(n, shard)).then(|| snapshots.take().ok()).flatten() else {
             return self.on_snapshot_sent(n, member, shard, false);
         };
         let sending = SnapshotSender::new(shard, Arc::new(copy), message).expect("checkpoints have members");

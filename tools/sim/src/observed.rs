@@ -30,6 +30,8 @@ pub(crate) struct Observations {
     pub early: BTreeSet<(ShardId, Term)>,
     /// Hashes of the state after each entry, with its deadline and the first node that had it.
     pub states: BTreeMap<(ShardId, u64), (u64, Deadline, usize)>,
+    /// The digest of the right state after each entry.
+    pub digests: BTreeMap<(ShardId, u64), Option<u64>>,
     /// The entries that have left a deadline in the past, by that deadline.
     pub past_deadlines: BTreeMap<(ShardId, u64), BTreeSet<u64>>,
     /// The last entry with a checked reply.

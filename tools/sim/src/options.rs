@@ -17,6 +17,9 @@ const VALUES_SEED_MIN: u64 = 10_000;
 /// The first seed whose run can have floods.
 const FLOODS_SEED_MIN: u64 = 700_000;
 
+/// The first seed in whose run replicas can diverge.
+const DIVERGE_SEED_MIN: u64 = 800_000;
+
 /// Defines [`Options`] from a table. A row has the name, the value in a calm run, the value that a seed draws, and the
 /// class of faults that the option belongs to, if any. A drawn value can use the generator, the variables of the block
 /// `before`, and the options above it.
@@ -209,6 +212,8 @@ options! {
     values: calm 0, drawn 0;
     /// 1: all tasks have one of three fairness keys. It also has a generator of its own.
     floods: calm 0, drawn 0;
+    /// Mean time between two wrong states of a replica; 0: none. It also has a generator of its own.
+    diverge_ms: calm 0, drawn 0;
     /// Probability that a fetch finds its checkpoint damaged.
     bad_rows: calm 0, drawn 2_000, class "bit-flips";
 }
@@ -302,6 +307,10 @@ impl Options {
         // Lower seeds keep their runs, because CI and the recorded seeds rely on what they reach.
         options.values = u64::from(seed >= VALUES_SEED_MIN && SplitMix::new(mix_all(&[seed, 70])).one_in(2));
         options.floods = u64::from(seed >= FLOODS_SEED_MIN && SplitMix::new(mix_all(&[seed, 90])).one_in(2));
+        let mut rng = SplitMix::new(mix_all(&[seed, 100]));
+        if seed >= DIVERGE_SEED_MIN && classes.is_empty() && rng.one_in(3) {
+            options.diverge_ms = log_uniform(&mut rng, 5_000, 60_000);
+        }
         Ok(options)
     }
 

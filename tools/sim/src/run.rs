@@ -54,6 +54,7 @@ fn play(world: &mut World) {
     found(world);
     (0..FAULTS.len()).for_each(|kind| world.plan_fault(kind));
     world.plan_pressure();
+    world.plan_divergence();
     world.run_until(world.time + world.options.storm_ms * 1_000);
     // No new faults begin until enough requests are answered.
     world.quiet = true;
@@ -83,6 +84,7 @@ pub(crate) fn settle(world: &mut World) {
             world.back_up();
         }
         world.heal();
+        world.await_agreement();
         drain(world);
     }
 }

@@ -24,6 +24,8 @@
 //! slow a 3s 20                   its processor is slower by this factor
 //! slow-disk a 3s 100ms           its syncs take longer
 //! hang a 30s                     its disk does not respond;    rot a: it finds a checkpoint damaged
+//! diverge a hidden               it restarts with a wrong state;    lost-row: a verification of its rows finds that
+//! trust a                        an operator decides its disputes for it
 //! shorten a cut                  the end of its log is cut off;    last, all: the last or all segments are deleted
 //! fail a sync 3                  a sync or write of its disk fails after three others
 //! full a 3s · flip a · wipe a    its disk is full; a bit of its log flips; it loses its disk
@@ -272,6 +274,8 @@ impl World {
             }
             "hang" => node.hung_until = node.hung_until.max(time + length()?),
             "rot" => self.rot(n)?,
+            "diverge" => self.diverge(n, word(words, 2)?)?,
+            "trust" => self.trust(n)?,
             "shorten" => self.shorten(n, word(words, 2)?)?,
             "flip" => self.flip(n),
             "wipe" => {

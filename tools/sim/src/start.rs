@@ -207,6 +207,7 @@ impl World {
             let found = |checkpoint: &mut dyn Checkpoint| checkpoint.commit(&first).map(|()| first.clone());
             let mut restored = replica::restore::<QueueMachine>(info, checkpoint, "its checkpoint", log, found)?;
             prepare(options, n, &mut restored.machine);
+            restored.record = directory.records.get(&shard).cloned().unwrap_or_default();
             let durable = checkpoint.durable().1.0;
             let written = directory.written.entry(shard).or_default();
             if let Some(problem) = written.recover(&restored, durable, entries, directory.damaged.is_some()) {
@@ -225,6 +226,7 @@ impl World {
         };
         let marks = [
             (is_torn, "torn-tail"),
+            (shards.values().any(|restored| restored.record.is_disputed()), "dispute-restart"),
             (is_torn && shards.values().any(continues), "K10"),
             (has_space && std::mem::take(&mut directory.was_full), "K12"),
             (!is_new && shards.values().any(is_changing), "K11"),

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::mem::take;
 
 use base::Millis;
-use base::machine::ShardInfo;
+use base::machine::{ShardInfo, StateMachine};
 use replica::node::Done;
 use replica::restores::settle;
 use replica::{EventKind, GroupEvent, Halt, Job, LogJob, Now, Transition, Write};
@@ -211,14 +211,16 @@ impl World {
                 self.reset(other, n);
             }
         }
+        self.follow_wrong(n);
         self.check_process(n);
         self.note_overdue(n);
         if condition.is_some() {
             self.check_hung(n);
-            self.check_digests(n);
+            self.verify_disputed(n);
             self.report_if_due(n);
         }
         for (caller, reply) in replies {
+            self.check_undisputed(n, &reply);
             self.on_reply(n, &caller, reply);
         }
         self.send_messages(n, messages);
@@ -296,6 +298,11 @@ impl World {
         let Some(queue) = queue.filter(|queue| queue.running.is_none()) else { return };
         let Some(job) = queue.waiting.front() else { return };
         let (mean, step) = match job {
+            // It takes no time and no random number, so that a seed without disputes keeps its run.
+            Job::Record(..) => {
+                self.do_job(n, thread).expect("a record can be saved");
+                return self.begin_job(n, thread);
+            }
             Job::Write(..) => (300, "K06-rows"),
             Job::Commit(..) => (2_000, "K06-commit"),
             Job::Show(..) => (2_000, "K06-show"),
@@ -325,6 +332,10 @@ impl World {
         let (control, mark) = match job {
             Job::Write(shard, changes) => return Ok(directory.checkpoint(shard).write(&changes)?),
             Job::Drop(..) => return Ok(()),
+            Job::Record(shard, record) => {
+                self.save_record(n, shard, record);
+                return Ok(());
+            }
             Job::Commit(shard, meta) => {
                 directory.checkpoint(shard).commit(&meta)?;
                 let log = directory.log(shard);
@@ -358,6 +369,7 @@ impl World {
                 let is_rebuilt = directory.rotten.remove(&shard);
                 let is_paged = usage(&machine).paged_tasks > 0;
                 self.reach_if(&[(differs, "K05"), (is_rebuilt, "rebuilt"), (is_paged, "paged-install")]);
+                self.on_copied(n, shard, machine.digest());
                 (Control::Installed(shard, Box::new(machine)), "installed")
             }
             Job::Restore(_, swap) => {
@@ -366,6 +378,7 @@ impl World {
                 let info = ShardInfo { shard: swap.shard, incarnation: swap.id.incarnation };
                 let machine = directory.checkpoint(swap.shard).replace(info, stage(&part)?)?;
                 directory.rotten.remove(&swap.shard);
+                directory.wrong.remove(&swap.shard);
                 let log = directory.log(swap.shard);
                 log.checkpoint = log.checkpoint.max(swap.index.0);
                 (Control::Restored(swap.shard, Box::new(machine), Box::new(members)), "swapped")

@@ -62,6 +62,5 @@ pub(crate) fn hash(machine: &QueueMachine, usage: &ShardUsage) -> u64 {
     if let (Answer::Messages(page), _) = machine.query(&last_message) {
         parts.push(page.next);
     }
-    parts.extend(machine.digest());
     mix_all(&parts)
 }

@@ -19,6 +19,7 @@ use crate::address::AddressSettings;
 use crate::clients::state::Clients;
 use crate::clock::Clock;
 use crate::directory::Directory;
+use crate::disputes::Divergences;
 use crate::link::Link;
 use crate::observed::Observations;
 use crate::options::Options;
@@ -74,6 +75,7 @@ pub struct World {
     pub(crate) requests: BTreeMap<u64, Request>,
     pub(crate) clients: Clients,
     pub(crate) faults: Faults,
+    pub(crate) divergences: Divergences,
     /// Plans of bulk operations. Their requests in the log are not parsed.
     pub(crate) plans: BTreeMap<BulkId, Plan>,
     pub(crate) lines: Vec<history::record::Line>,
@@ -126,6 +128,7 @@ impl World {
                 wrong_clock: None,
                 jumped: 0,
             },
+            divergences: Divergences::default(),
             plans: BTreeMap::new(),
             lines: Vec::new(),
             violation: None,
