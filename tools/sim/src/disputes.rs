@@ -240,6 +240,7 @@ impl World {
 
     /// Acts as the operator, if a dispute has stopped a shard for long.
     pub(crate) fn decide_disputes(&mut self) {
+        self.remove_lost_voters();
         let is_party = |n: &usize| self.disputed(*n).iter().any(|shard| self.leader(*shard).is_none());
         let parties: Vec<usize> = self.running().into_iter().filter(is_party).collect();
         let since = self.divergences.disputed_since.unwrap_or(self.time);
@@ -251,6 +252,16 @@ impl World {
                 self.divergences.disputed_since = None;
                 return;
             }
+        }
+    }
+
+    /// After the heal, removes the lost voters for whose votes a learner waits. Its dispute stops no shard.
+    fn remove_lost_voters(&mut self) {
+        for n in self.running().into_iter().filter(|_| self.healed.is_some()).collect::<Vec<_>>() {
+            let groups = self.disputed(n).into_iter().filter_map(|shard| self.group(shard));
+            let waiting = groups.filter(|group| group.learners.contains(&self.nodes[n].directory.id));
+            let lost = waiting.flat_map(|group| &group.voters).copied().find(|id| self.node_of(*id).is_none());
+            self.faults.leaving.extend(lost);
         }
     }
 
