@@ -195,8 +195,8 @@ impl Leadership {
         self.unsteady.extend(members.into_iter().filter(|member| !member.active).map(|member| (member.id, now.mono)));
     }
 
-    /// Returns the preferred leader of a group, if it is likely to keep the group. A group stays while a member receives
-    /// or installs a snapshot, because the next leader would send another one.
+    /// Returns the preferred leader of a group, if it is likely to keep the group. A group stays while a member
+    /// receives or installs a snapshot, because the next leader would send another one.
     fn balanced_leader(&self, shard: ShardId, progress: &[Progress]) -> Option<u64> {
         let id = preferred(shard, progress).filter(|_| progress.iter().all(|member| member.snapshot.is_none()))?;
         let is_trusted = !self.avoided.contains(&id) && !self.unsteady.contains_key(&id);

@@ -17,8 +17,8 @@
 //! `replies` encodes replies for other nodes. `restores` replaces all data with a backup. `replay` applies entries
 //! without a group. `paging` holds entries and queries back until a `fetch` has read their rows from the checkpoint.
 //! A `step` lets another thread work for a shard, and `threads` divides the checkpoints among threads. `outages`
-//! explains steps of the clock, [`disputes`] compares the states of the members by their [`digests`], and `pacing` slows
-//! writes for a new member.
+//! explains steps of the clock, [`disputes`] compares the states of the members by their [`digests`], and `pacing`
+//! slows writes for a new member.
 
 pub mod admission;
 mod batch;

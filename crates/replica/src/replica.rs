@@ -304,7 +304,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.values().map(|shard| shard.testimony()).collect()
     }
 
-    /// Compares all shards with the last [`Replica::testimonies`] of other members. Returns whether any of them differs.
+    /// Compares all shards with the last [`Replica::testimonies`] of other members. Returns whether one differs.
     pub(crate) fn compare(&mut self, reported: &BTreeMap<u64, Vec<Testimony>>) -> bool {
         let mut has_difference = false;
         for (id, shard) in &mut self.shards {

@@ -1,6 +1,6 @@
 //! Replicas with a wrong state, the operator who decides their disputes, and the properties H2 to H4.
 //!
-//! A wrong state has another digest, and is otherwise right. Snapshots and checkpoints carry it like any difference, and
+//! A wrong state has another digest, and is otherwise right. Snapshots carry it like any difference, and
 //! the judge can still check all responses. A run without `diverge_ms` draws no random number for any of this.
 
 use std::collections::BTreeSet;

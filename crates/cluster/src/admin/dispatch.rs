@@ -153,8 +153,8 @@ impl<S: StateMachine> Handle<S> {
         self.act(Action::StepDown { hold }).await
     }
 
-    /// Decides the dispute of one shard, or all disputes, for a member, given by its name or id. The members that differ
-    /// from it discard their states, and are rebuilt.
+    /// Decides the dispute of one shard, or all disputes, for a member, given by its name or id. The members that
+    /// differ from it discard their states, and are rebuilt.
     ///
     /// # Errors
     /// Nothing was decided.
