@@ -2326,6 +2326,15 @@ export interface components {
       /** @description `READY`, `DELAYED` or both. The default is both. */
       states?: ("READY" | "DELAYED")[] | null;
     };
+    /** @description Selects the calls and the subscriptions of webhooks that are deleted. */
+    PurgeWebhooks: {
+      /** @description All URLs. Required without `urlPrefix`. */
+      all?: boolean | null;
+      /** @description Only count them. */
+      dryRun?: boolean | null;
+      /** @description Only URLs that begin with this text. */
+      urlPrefix?: string | null;
+    };
     /** @description A value to store. */
     PutValue: {
       /** @description Whether later writes leave it unchanged. It can still be deleted. */
@@ -3970,6 +3979,17 @@ export interface components {
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
+    /** @description The outcome of a purge of webhooks. */
+    WebhooksPurged: {
+      /** @description The number of results that waited for their delivery, or had failed. */
+      calls: number;
+      /** @description Whether they were only counted. */
+      dryRun: boolean;
+      /** @description The number of subscriptions. */
+      subscriptions: number;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description The rights of a token. */
     Whoami: {
       /** @description The role in the cluster, if the token has one. */
@@ -4205,6 +4225,7 @@ export type Problem = components["schemas"]["Problem"];
 export type Publish = components["schemas"]["Publish"];
 export type PurgeDead = components["schemas"]["PurgeDead"];
 export type PurgeQueue = components["schemas"]["PurgeQueue"];
+export type PurgeWebhooks = components["schemas"]["PurgeWebhooks"];
 export type PutValue = components["schemas"]["PutValue"];
 export type Queue = components["schemas"]["Queue"];
 export type QueueActor = components["schemas"]["QueueActor"];
@@ -4310,6 +4331,7 @@ export type Vote = components["schemas"]["Vote"];
 export type Waiting = components["schemas"]["Waiting"];
 export type Warning = components["schemas"]["Warning"];
 export type WebhookSecret = components["schemas"]["WebhookSecret"];
+export type WebhooksPurged = components["schemas"]["WebhooksPurged"];
 export type Whoami = components["schemas"]["Whoami"];
 export type Worker = components["schemas"]["Worker"];
 export type WorkerInstance = components["schemas"]["WorkerInstance"];
