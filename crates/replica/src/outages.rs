@@ -30,8 +30,9 @@ const WAIT_AFTER_START: Millis = Millis(3_000);
 /// Returns the part of a step that may only correct a slow clock. The log has recorded a `doubt`: another voter's clock
 /// was ahead by that much. A far shorter step shows that the other clock was the wrong one.
 pub(crate) fn correction(step: Millis, doubt: Millis) -> Millis {
-    // The log may already have been ahead of the slow clock, which shortens the step.
-    if doubt > step + BEHIND_LOG_MAX + BEHIND_LOG_MAX { Millis(0) } else { step.min(doubt) }
+    // The log may already have been ahead of the slow clock, which shortens the step: by as much as the other clock was
+    // ahead of the log.
+    if doubt > step + BEHIND_LOG_MAX + BEHIND_LOG_MAX.max(step) { Millis(0) } else { step.min(doubt) }
 }
 
 /// What a replica knows about the time since it last saw its shard run.
@@ -113,6 +114,7 @@ mod tests {
         let steps = [NIGHT, almost, MONTH + NIGHT];
         assert_eq!(steps.map(|step| correction(step, MONTH)), [Millis(0), almost, MONTH]);
         assert_eq!(correction(NIGHT, Millis(0)), Millis(0));
+        assert_eq!(correction(NIGHT, NIGHT + NIGHT), NIGHT, "the slow clock was a night behind the log");
     }
 
     #[test]
