@@ -118,7 +118,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "a quota keeps refusing a tenant: codeq status names it, and codeq usage shows what fills it"
+          summary: "a quota keeps refusing a tenant: the log names it (queue.quota.reached), and codeq usage shows what fills it"
       - alert: CodeqDiskFilling
         expr: predict_linear(codeq_disk_free_bytes[1h], 6 * 3600) < 0 and codeq_disk_free_bytes / codeq_disk_size_bytes < 0.4
         for: 15m

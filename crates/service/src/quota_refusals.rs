@@ -23,6 +23,7 @@ struct Refusals {
     last: Mono,
     /// The name of the quota that has refused last.
     quota: &'static str,
+    is_logged: bool,
 }
 
 impl QuotaRefusals {
@@ -35,25 +36,28 @@ impl QuotaRefusals {
             _ => return,
         };
         let (now, mut all) = (now(), self.0.lock());
-        let first = all.get(tenant).filter(|known| now - known.last < PAUSE).map(|known| known.first);
-        if first.is_some() || all.len() < TENANTS_MAX {
-            all.insert(tenant.into(), Refusals { first: first.unwrap_or(now), last: now, quota });
+        if let Some(known) = all.get_mut(tenant).filter(|known| now - known.last < PAUSE) {
+            (known.last, known.quota) = (now, quota);
+        } else if all.len() < TENANTS_MAX {
+            all.insert(tenant.into(), Refusals { first: now, last: now, quota, is_logged: false });
         }
     }
 
-    /// Forgets old refusals. Returns the text of the alarm, if a quota keeps refusing.
+    /// Forgets old refusals. Returns the text of the alarm, if a quota keeps refusing. Every client can read an alarm,
+    /// so only the log names the tenants.
     pub(crate) fn alarm(&self, now: Mono) -> Option<String> {
         let mut all = self.0.lock();
         all.retain(|_, known| now - known.last < PAUSE);
-        let mut lasting = all.iter().filter(|(_, known)| known.last - known.first >= LASTS);
-        let (tenant, Refusals { quota, .. }) = lasting.next()?;
-        let others = match lasting.count() {
-            0 => String::new(),
-            count => format!(" (other tenants at their quotas: {count})"),
-        };
-        Some(format!(
-            "the quota of {quota} keeps refusing the tenant {tenant}{others}; see `codeq usage --tenant {tenant}`"
-        ))
+        let mut count = 0;
+        for (tenant, known) in all.iter_mut().filter(|(_, known)| known.last - known.first >= LASTS) {
+            count += 1;
+            if !std::mem::replace(&mut known.is_logged, true) {
+                let text = format!("the quota of {} keeps refusing the tenant {tenant}", known.quota);
+                tracing::warn!(event = "queue.quota.reached", tenant = &**tenant, "{text}");
+            }
+        }
+        (count > 0)
+            .then(|| format!("tenants that their quotas keep refusing: {count}; the log of this node names them"))
     }
 }
 
@@ -72,9 +76,9 @@ mod tests {
         };
         assert_eq!([0, 9, 40, 49].map(|seconds| refuse("acme", FULL, seconds)), [None, None, None, None]);
         assert_eq!([refuse("shop", FULL, 50), refuse("acme", Rejection::NotLive, 50)], [None, None]);
-        let text = "the quota of stored bytes keeps refusing the tenant acme; see `codeq usage --tenant acme`";
+        let text = "tenants that their quotas keep refusing: 1; the log of this node names them";
         assert_eq!(refuse("acme", FULL, 50).as_deref(), Some(text));
-        assert!(refuse("shop", FULL, 60).is_some_and(|text| text.contains("(other tenants at their quotas: 1)")));
+        assert!(refuse("shop", FULL, 60).is_some_and(|text| text.contains("refusing: 2")));
         assert_eq!(refusals.alarm(Mono(90_000)), None);
     }
 

@@ -185,8 +185,9 @@ fn table(nodes: &Nodes, alarms: &[Alarm], wide: bool) -> String {
     rows.extend(nodes.nodes.iter().map(|node| row(node, alarms, wide)));
     let mut lines = columns(&rows);
     let quorum = &nodes.quorum;
-    // Scripts wait for "cluster healthy" between the nodes of an upgrade, when the versions must differ.
-    let has_fault = alarms.iter().any(|alarm| alarm.kind != "version-mix");
+    // Scripts wait for "cluster healthy" between the nodes of an upgrade, when the versions must differ. A quota
+    // concerns only its tenant.
+    let has_fault = alarms.iter().any(|alarm| !["version-mix", "quota-reached"].contains(&&*alarm.kind));
     let is_degraded = has_fault || nodes.nodes.iter().any(|node| !node.healthy);
     lines.push(match () {
         () if quorum.voters == 0 && nodes.cluster_id.is_some() => {

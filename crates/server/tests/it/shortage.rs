@@ -360,7 +360,7 @@ async fn a_full_disk_accepts_only_small_results() {
     server.stop().await;
 }
 
-/// Goal: a quota that values have filled names their cleanup. When it keeps refusing, an alarm names the tenant, until
+/// Goal: a quota that values have filled names their cleanup. When it keeps refusing, an alarm counts the tenant, until
 /// the refusals have ended.
 #[tokio::test]
 async fn a_quota_that_keeps_refusing_raises_an_alarm() {
@@ -377,7 +377,8 @@ async fn a_quota_that_keeps_refusing_raises_an_alarm() {
     client.post("/tasks", task.clone()).await.problem(429, "quota_exceeded");
     operator.until_alarm("quota-reached", true).await;
     let status = operator.get("/cluster/status").await.text();
-    assert!(status.contains("the quota of stored bytes keeps refusing the tenant acme"), "{status}");
+    assert!(status.contains("their quotas keep refusing: 1") && !status.contains("acme"), "{status}");
+    assert_eq!(operator.get("/cluster/health").await.expect(200)["status"], "healthy");
 
     client.post("/admin/values/cleanup", json!({"olderThanSeconds": 0})).await.expect(200);
     client.create(task).await;

@@ -4,6 +4,7 @@ use base::Millis;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::health::alarms::AlarmKind;
 use crate::health::report::is_late;
 use crate::http::view::inspection::Inspection;
 use crate::http::view::quorum::QuorumView;
@@ -85,8 +86,9 @@ impl Inspection {
             .filter(|member| !member.healthy)
             .map(|member| format!("{}: {}", member.name, member.message))
             .collect();
-        reasons
-            .extend(self.alarms().into_iter().map(|alarm| format!("{}: {}: {}", alarm.member, alarm.kind, alarm.text)));
+        // A tenant must not be able to make the cluster seem ill.
+        let faults = self.alarms().into_iter().filter(|alarm| alarm.kind != AlarmKind::QuotaReached.name());
+        reasons.extend(faults.map(|alarm| format!("{}: {}: {}", alarm.member, alarm.kind, alarm.text)));
         let works = quorum.needed > 0 && quorum.reachable >= quorum.needed && leaderless.is_empty();
         reasons.extend(leaderless);
         if quorum.reachable < quorum.needed || quorum.needed == 0 {
