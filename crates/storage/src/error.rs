@@ -74,6 +74,17 @@ impl StorageError {
             if matches!(cause.kind(), StorageFull | QuotaExceeded) && matches!(*doing, "create" | "open" | "write"))
     }
 
+    /// Returns the same error, for a write that cannot be repeated even if the disk was only full.
+    pub(crate) fn final_failure(self) -> StorageError {
+        let is_full = self.is_full();
+        match self {
+            StorageError::Failed { doing, file, cause } if is_full => {
+                StorageError::Failed { doing, file, cause: io::Error::other(cause) }
+            }
+            other => other,
+        }
+    }
+
     pub(crate) fn failed(doing: &'static str, file: &str, cause: io::Error) -> StorageError {
         StorageError::Failed { doing, file: file.into(), cause }
     }

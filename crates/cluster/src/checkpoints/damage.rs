@@ -91,12 +91,8 @@ impl Damage {
     }
 
     /// Saves this node's part in the disputes of a shard.
-    pub(crate) fn save_record(&self, shard: ShardId, record: &Record) {
-        let Some(directory) = &self.directory else { return };
-        // A full disk must not stop the node. After a restart, its opponents remind it of their disputes.
-        if let Err(error) = storage::dispute::write(directory, shard, &record.encode()) {
-            tracing::warn!(event = "storage.dispute_file", %error, "cannot save the disputes of shard {shard}");
-        }
+    pub(crate) fn save_record(&self, shard: ShardId, record: &Record) -> Result<(), StorageError> {
+        self.directory.iter().try_for_each(|directory| storage::dispute::write(directory, shard, &record.encode()))
     }
 
     /// Keeps a shard's checkpoint under another name if it is damaged. Call it before the checkpoint is replaced.

@@ -1,6 +1,7 @@
 //! Reads that do not go through the loop: single rows and scans of checkpoints.
 
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::machine::StateMachine;
@@ -14,7 +15,6 @@ use tokio::sync::oneshot;
 use crate::checkpoints::readers::RowsUnavailable;
 use crate::checkpoints::scans::{Readers, TimeLimit, VisibleIndexes};
 use crate::handle::Handle;
-use crate::health::alarms::AlarmKind;
 use crate::status::Stage;
 
 /// Longest time that a reader which accepts a recent state waits for the newest one.
@@ -63,9 +63,7 @@ impl<S: StateMachine> Handle<S> {
         &self,
         read: impl FnMut(&mut Readers, &TimeLimit) -> Result<Option<T>, StorageError> + Send + 'static,
     ) -> Result<T, RowsUnavailable> {
-        if self.state.checkpoints.damage.has_divergence()
-            || self.state.health.alarms.is_raised(AlarmKind::ReplicasDiffer)
-        {
+        if self.state.checkpoints.damage.has_divergence() || self.state.health.has_dispute.load(Ordering::Relaxed) {
             return Err(RowsUnavailable::Failed);
         }
         let rows = self.state.checkpoints.rows.lock().clone();

@@ -146,7 +146,7 @@ fn run<S: StateMachine>(
                 let readers = readers(&**checkpoint)?;
                 inbox.control(Control::Restored(swap.shard, Box::new(machine), Box::new(members), readers));
             }
-            Job::Record(shard, record) => damage.save_record(shard, &record),
+            Job::Record(shard, record) => disk.retry(|| damage.save_record(shard, &record))?,
             Job::Drop(_, garbage) => drop(garbage),
             Job::MakeSpare(job) => match job() {
                 // The log makes a smaller segment itself.

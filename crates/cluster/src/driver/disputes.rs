@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use base::machine::StateMachine;
 use base::{Millis, ShardId};
@@ -47,6 +48,7 @@ impl<S: StateMachine> Driver<S> {
                 }
             }
         }
+        self.state.health.has_dispute.store(!self.disputed_since.is_empty(), Ordering::Relaxed);
         // The alarm about the damage has the advice for a damaged party.
         let lasts = |shard: &ShardId| {
             !self.damaged.contains(shard)

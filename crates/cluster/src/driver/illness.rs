@@ -57,7 +57,9 @@ impl<S: StateMachine> Driver<S> {
         *self.state.health.observed.lock() = Observed { disk, agreement, schedule_ahead };
         *self.state.published.followers_behind.lock() = self.node.runner.replica.followers_behind(now);
         let place = self.state.health.paths.first().map_or("memory", String::as_str);
-        announce(&self.state, AlarmKind::DiskHung, hung_disk(disk, place));
+        // The alarm `space-critical` explains a write that waits for space.
+        let is_full = self.state.health.is_waiting_for_space();
+        announce(&self.state, AlarmKind::DiskHung, hung_disk(disk, place).filter(|_| !is_full));
         announce(&self.state, AlarmKind::SlowStorage, slow_disk(disk, place));
         announce(&self.state, AlarmKind::ClockSkew, wrong_clock(now, agreement));
         announce(&self.state, AlarmKind::ClusterTime, schedule_ahead.and_then(wrong_schedule));

@@ -34,6 +34,8 @@ pub(crate) struct HealthState {
     pub(crate) observed: Mutex<Observed>,
     /// The testimonies about the shards at the last tick.
     pub(crate) testimonies: Mutex<Vec<Testimony>>,
+    /// This node was a party to a dispute at the last tick.
+    pub(crate) has_dispute: AtomicBool,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
     /// The limit of `space-low` and the size of SQLite's logs at that check, in bytes.

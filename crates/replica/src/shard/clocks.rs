@@ -59,7 +59,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     pub(super) fn record_time(&mut self, now: Now, age_max: Millis) {
         let is_old = now.mono - self.last_batch.max(self.timers_checked) > age_max;
         // The opening entry must precede new stamps, and another one follows it.
-        if !is_old || !self.takes_writes() || !self.may_stamp() || self.must_open || self.stepped() > Millis(0) {
+        let is_open = self.takes_writes() && !self.record.is_disputed() && self.may_stamp() && !self.must_open;
+        if !is_old || !is_open || self.stepped() > Millis(0) {
             return;
         }
         self.timers_checked = now.mono;

@@ -231,7 +231,7 @@ impl<D: Disk> Wal<D> {
         let next = if is_segment_full && !self.waiting.is_empty() { Some(self.next_segment()?) } else { None };
         let written = self.try_flush(next, sync);
         self.failed = written.is_err();
-        written
+        written.map_err(StorageError::final_failure)
     }
 
     fn try_flush(&mut self, next: Option<Spare>, sync: bool) -> Result<(), StorageError> {
