@@ -157,7 +157,7 @@ impl Duty for PressureWatch {
             let has_changed = self.run_once().await;
             self.check_limits();
             self.shards.node().set_alarm(AlarmKind::QuotaReached, self.shards.quota_alarm());
-            let interval = if has_changed { BUSY_INTERVAL } else { IDLE_INTERVAL };
+            let interval = if has_changed || self.account_read.is_none() { BUSY_INTERVAL } else { IDLE_INTERVAL };
             // Both outcomes begin the next reading.
             let _ = tokio::time::timeout(interval, self.growth.notified()).await;
         }

@@ -203,6 +203,12 @@ impl<S: StateMachine> Handle<S> {
         self.disk_space().is_some_and(|(free, total)| free < self.state.health.floor(total) / 2)
     }
 
+    /// The size of the checkpoints at the last check, without SQLite's logs, in bytes.
+    #[doc(hidden)]
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.state.health.measured.lock().checkpoint_bytes.unwrap_or(0).saturating_sub(self.sqlite_log_bytes())
+    }
+
     /// The size of SQLite's logs at the last check, in bytes. They grow while a reader keeps a transaction open.
     #[doc(hidden)]
     pub fn sqlite_log_bytes(&self) -> u64 {

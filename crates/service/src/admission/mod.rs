@@ -68,8 +68,8 @@ struct Scarce {
     overdraft: Overdraft,
     /// Selects the resource.
     bytes: fn(Footprint) -> u64,
-    /// Whether the data of the tenants are the cause. Only then are small tenants spared.
-    is_explained: bool,
+    /// The usage of a tenant with the weight 1. `None`: the data of the tenants are not the cause, so none is spared.
+    largest: Option<u64>,
 }
 
 /// A demand that was not admitted.
@@ -87,20 +87,19 @@ impl Scarcity {
 
     fn with_growth(&self, tenant: &str, disk_bytes: u64) -> Pressure {
         let level = |scarce: Option<Scarce>, growth| {
-            let weight = |scarce: Scarce| if scarce.is_explained { self.weight(scarce, tenant) } else { 1.0 };
-            scarce.map_or(Level::Enough, |scarce| order::level(scarce.overdraft, weight(scarce), growth))
+            scarce.map_or(Level::Enough, |scarce| order::level(scarce.overdraft, self.weight(scarce, tenant), growth))
         };
         Pressure { memory: level(self.memory, 0), disk: level(self.disk, disk_bytes), ..Pressure::default() }
     }
 
-    fn weight(&self, Scarce { bytes, .. }: Scarce, tenant: &str) -> f64 {
+    fn weight(&self, Scarce { bytes, largest, .. }: Scarce, tenant: &str) -> f64 {
         let own = self.shares.account.tenants.get(tenant).map_or(0, |own| bytes(own.total));
-        own as f64 / bytes(self.shares.largest).max(1) as f64
+        largest.map_or(1.0, |largest| own as f64 / largest.max(1) as f64)
     }
 
     /// Returns what a tenant can do about a resource, if the data of the tenants fill it.
     fn advice(&self, scarce: Option<Scarce>, tenant: &str) -> Option<String> {
-        let scarce = scarce.filter(|scarce| scarce.is_explained)?;
+        let scarce = scarce.filter(|scarce| scarce.largest.is_some())?;
         let own = self.shares.account.tenants.get(tenant).filter(|_| self.weight(scarce, tenant) >= ADVISED_WEIGHT_MIN);
         let Some((name, remedy)) = own.and_then(|own| own.largest_kind(scarce.bytes)).map(advice::remedy) else {
             return Some(advice::OF_OTHERS.into());
@@ -150,13 +149,16 @@ impl Admission {
         let (memory, disk) = (self.node.memory_overdraft(), self.node.disk_overdraft());
         memory.or(disk)?;
         let shares = self.shares.lock().clone();
-        let scarce = |overdraft, bytes: fn(Footprint) -> u64, used: u64| {
-            let is_explained = bytes(shares.total) > used / EXPLAINING_PART;
-            Scarce { overdraft, bytes, is_explained }
+        let scarce = |overdraft, bytes: fn(Footprint) -> u64, used: u64, stored: u64| {
+            let explains = |bytes: &u64| *bytes > used / EXPLAINING_PART;
+            // Deleted data leave the account before their space returns, and a start has no account yet.
+            let largest = Some(bytes(shares.total)).filter(explains).map(|_| bytes(shares.largest));
+            Scarce { overdraft, bytes, largest: largest.or(Some(stored).filter(explains)) }
         };
         let memory_used = if self.node.is_bloated() { u64::MAX } else { self.node.memory_used().unwrap_or(0) };
-        let memory = memory.map(|overdraft| scarce(overdraft, |of| of.memory, memory_used));
-        let disk = disk.map(|overdraft| scarce(overdraft, |of| of.disk, self.disk_used()));
+        let memory = memory.map(|overdraft| scarce(overdraft, |of| of.memory, memory_used, 0));
+        let disk =
+            disk.map(|overdraft| scarce(overdraft, |of| of.disk, self.disk_used(), self.node.checkpoint_bytes()));
         Some(Scarcity { memory, disk, shares })
     }
 
