@@ -2223,6 +2223,7 @@ export interface components {
        * @example not_voter
        * @example name_in_use
        * @example transfer_failed
+       * @example not_trusted
        * @example single_mode
        * @example nothing_stored
        * @example restore_refused
@@ -3898,6 +3899,11 @@ export interface components {
       /** @description The zone of the new leader. Instead of `to`. */
       zone?: string | null;
     };
+    /** @description The decision of disputes for a member. */
+    TrustRequest: {
+      /** @description The shard. If absent, all shards in which the member has a dispute. */
+      shard?: number | null;
+    };
     /** @description Estimates of what the tenants take of the node that answers, including what their tasks have reserved. */
     UsageReport: {
       /** @description The node, if the token may view the cluster. */
@@ -4323,6 +4329,7 @@ export type TopicPage = components["schemas"]["TopicPage"];
 export type TopicPolicy = components["schemas"]["TopicPolicy"];
 export type TopicRetention = components["schemas"]["TopicRetention"];
 export type TransferRequest = components["schemas"]["TransferRequest"];
+export type TrustRequest = components["schemas"]["TrustRequest"];
 export type UsageReport = components["schemas"]["UsageReport"];
 export type UsageRow = components["schemas"]["UsageRow"];
 export type ValueWritten = components["schemas"]["ValueWritten"];
