@@ -16,7 +16,7 @@ use base::{Incarnation, ScheduleTime};
 
 use crate::StorageError;
 use crate::disk::{Disk, RealDisk};
-use crate::space::{release, space};
+use crate::space::release_for_start;
 use crate::wal::ExtentFile;
 
 pub(crate) const IDENTITY: &str = "identity";
@@ -27,9 +27,6 @@ pub(crate) const LOCK: &str = "lock";
 pub(crate) const RECOVERING: &str = "recovering";
 pub(crate) const LOG: &str = "wal";
 const FORMAT: u64 = 1;
-
-/// With less free space, a start takes the reserved space for its small files, in bytes.
-const START_BYTES: u64 = 256 << 10;
 
 /// The identity of a data directory. All fields are fixed when the directory is created, except the cluster, which is
 /// set once, when the node joins one.
@@ -121,9 +118,7 @@ impl DataDir {
             }
             Err(TryLockError::Error(cause)) => return Err(StorageError::failed("lock", &lock_shown, cause)),
         }
-        if space(path).is_ok_and(|space| space.free < START_BYTES) {
-            release(path)?;
-        }
+        release_for_start(path)?;
         // The file keeps its block, which a full disk would not give it again.
         let id = format!("{}\n", std::process::id());
         let written = lock.write_all(id.as_bytes()).and_then(|()| lock.set_len(id.len() as u64));

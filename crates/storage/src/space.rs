@@ -1,4 +1,4 @@
-//! Free disk space, and a reserve file that is released when the disk is nearly full.
+//! Free disk space, and a reserve file that is released when the disk is full.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -35,6 +35,9 @@ pub fn space(directory: &Path) -> Result<Space, StorageError> {
 }
 
 const RESERVE: &str = "reserve";
+
+/// The space that a start needs for a segment of the log and for SQLite's files, in bytes.
+const START_BYTES: u64 = 256 << 10;
 
 /// Returns the size of the log, the checkpoints and the other files of a data directory, in bytes. Holes, the reserve
 /// and copies of old data do not count. A node that joins a cluster creates its folders later; a missing folder has
@@ -87,12 +90,19 @@ pub fn keep(directory: &Path, bytes: u64) -> Result<(), StorageError> {
     keep().map_err(|cause| StorageError::failed("reserve disk space with", &path.display().to_string(), cause))
 }
 
-/// Removes the reserve, which frees its disk space.
+/// Frees the reserve, except the part that the next start needs.
 ///
 /// # Errors
 /// The disk failed.
 pub fn release(directory: &Path) -> Result<(), StorageError> {
-    discard(&directory.join(RESERVE))
+    let is_larger = std::fs::metadata(directory.join(RESERVE)).is_ok_and(|found| found.len() > START_BYTES);
+    if is_larger { keep(directory, START_BYTES) } else { Ok(()) }
+}
+
+/// Frees the whole reserve, if a start would lack space otherwise.
+pub(crate) fn release_for_start(directory: &Path) -> Result<(), StorageError> {
+    let is_full = space(directory).is_ok_and(|space| space.free < START_BYTES);
+    if is_full { discard(&directory.join(RESERVE)) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -124,8 +134,8 @@ mod tests {
             assert_eq!(size(), Some(mib << 20));
         }
         for _ in 0..2 {
-            release(folder.path()).expect("it can be removed");
-            assert_eq!(size(), None);
+            release(folder.path()).expect("it can shrink");
+            assert_eq!(size(), Some(START_BYTES));
         }
     }
 }

@@ -39,6 +39,9 @@ const CUT_ATTEMPTS: u32 = 5;
 /// Pause before another attempt. Shards that were held back catch up in it.
 const CUT_RETRY_DELAY: Duration = Duration::from_millis(200);
 
+/// Time after which a request for checkpoints fails, if the node then waits for free space.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Why a backup failed.
 #[derive(Debug)]
 pub enum NoBackup {
@@ -108,7 +111,25 @@ impl<S: StateMachine> Handle<S> {
         }
         let (done, saved) = oneshot::channel();
         self.state.inbox.control(NodeControl::Save(Box::new(|indexes| drop(done.send(indexes)))));
-        saved.await.map_err(|_| NoBackup::NotRunning)
+        self.until_saved(saved).await
+    }
+
+    /// Waits for requested checkpoints, unless they wait for free space.
+    async fn until_saved<T>(&self, mut saved: oneshot::Receiver<T>) -> Result<T, NoBackup> {
+        loop {
+            match tokio::time::timeout(SPACE_CHECK_INTERVAL, &mut saved).await {
+                Ok(saved) => return saved.map_err(|_| NoBackup::NotRunning),
+                Err(_) if self.state.health.is_waiting_for_space() => {
+                    let cause = io::Error::new(io::ErrorKind::StorageFull, "the disk is full; make room and retry");
+                    return Err(NoBackup::Failed(StorageError::Failed {
+                        doing: "write",
+                        file: "a checkpoint".into(),
+                        cause,
+                    }));
+                }
+                Err(_) => {}
+            }
+        }
     }
 
     /// Makes every member write its checkpoints after it has applied the entries up to `first`. Returns the indexes of
@@ -189,7 +210,7 @@ impl<S: StateMachine> Handle<S> {
         }
         let (done, saved) = oneshot::channel();
         self.state.inbox.control(NodeControl::Cut(Box::new(|hold| drop(done.send(hold)))));
-        let hold = saved.await.map_err(|_| NoBackup::NotRunning)?;
+        let hold = self.until_saved(saved).await?;
         let state = self.state.clone();
         let opened = tokio::task::spawn_blocking(move || SavedCut::open(&state, hold));
         opened.await.map_err(|_| NoBackup::NotRunning)?.map_err(NoBackup::Failed)

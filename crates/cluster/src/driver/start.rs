@@ -48,7 +48,7 @@ impl<S: StateMachine> Driver<S> {
         };
         // In memory, segments can be small: pre-zeroed segments only speed up syncs.
         let segment_bytes = if folder.is_some() { config.segment_bytes } else { config.segment_bytes.min(4 << 20) };
-        let disk = FullDisk::new(state.health.clone(), folder);
+        let disk = FullDisk::new(state.health.clone(), folder, config.disk_critical);
         let StoredData { wal, mut shards, checkpoints, readers, snapshots } =
             open::<S, D>(disks, &disk, &identity, founding.as_ref(), segment_bytes, progress)?;
         for (shard, restored) in &shards {

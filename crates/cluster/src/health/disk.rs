@@ -209,7 +209,7 @@ pub(super) fn check_disk<S: StateMachine>(
         let (wanted, reserved) = (room.of(found.total) >> 20, state.health.needed_disk() >> 20);
         let free = format!("{} MiB free in {}, below the limit of {wanted} MiB", found.free >> 20, directory.display());
         match kind {
-            _ if is_full => format!(
+            AlarmKind::SpaceCritical if is_full => format!(
                 "the disk of {} is full, and this member waits with its writes; delete other files, or enlarge the disk",
                 directory.display()
             ),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use storage::StorageError;
 use storage::space::{release, space};
 
+use crate::config::Room;
 use crate::health::alarms::AlarmKind;
 use crate::health::state::HealthState;
 
@@ -24,11 +25,19 @@ pub(crate) struct FullDisk {
     /// `None`: the node stores its data in memory.
     pub(crate) directory: Option<PathBuf>,
     health: Arc<HealthState>,
+    /// See [`crate::NodeConfig::disk_critical`].
+    critical: Room,
 }
 
 impl FullDisk {
-    pub(crate) fn new(health: Arc<HealthState>, directory: Option<&Path>) -> FullDisk {
-        FullDisk { directory: directory.map(Path::to_owned), health }
+    pub(crate) fn new(health: Arc<HealthState>, directory: Option<&Path>, critical: Room) -> FullDisk {
+        FullDisk { directory: directory.map(Path::to_owned), health, critical }
+    }
+
+    /// Like [`FullDisk::is_critical`], for a start, which can precede the first check of the alarms.
+    pub(crate) fn measures_critical(&self) -> bool {
+        let found = self.directory.as_deref().and_then(|directory| space(directory).ok());
+        self.health.is_waiting_for_space() || found.is_some_and(|found| found.free < self.critical.of(found.total))
     }
 
     /// Returns whether the free space is below `storage.diskCritical`, or a write has found none.

@@ -9,6 +9,7 @@ use base::machine::{ShardInfo, StateMachine};
 use consensus::LostLog;
 use replica::forming::{ClusterId, Proposal};
 use replica::{RestoreShard, first_checkpoint, restore};
+use storage::StorageError;
 use storage::aside::checkpoint_file;
 use storage::checkpoint::{Checkpoint, MemoryCheckpoint, RowReader, Snapshots, SqliteCheckpoint};
 use storage::disk::Disk;
@@ -44,8 +45,11 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
     progress("reading the log".into());
     let options = Options { first_segment_bytes: FIRST_SEGMENT_BYTES, segment_bytes };
     let (folder, extent) = (full.directory.as_deref(), identity.log_extent(directory));
-    let (wal, mut recovered) =
-        full.retry(|| Wal::open(disk.clone(), extent.clone(), options)).map_err(NodeError::Storage)?;
+    let open_log = || {
+        let open = if full.measures_critical() { Wal::open_conserving } else { Wal::open };
+        open(disk.clone(), extent.clone(), options).inspect_err(|error| note_wait(error, &mut progress))
+    };
+    let (wal, mut recovered) = full.retry(open_log).map_err(NodeError::Storage)?;
     if recovered.torn_bytes > 0 {
         tracing::info!(
             event = "storage.tail_cut",
@@ -67,9 +71,9 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
         let name = checkpoint_name(folder, shard);
         let mut checkpoint: Box<dyn Checkpoint> = match &file {
             Some(file) => {
-                let attempt = || match retry_while_locked(|| SqliteCheckpoint::open(file, S::schema())) {
-                    Err(error) if error.is_full() => opened.wal.conserve(true).and(Err(error)),
-                    outcome => outcome,
+                let attempt = || {
+                    let opened = retry_while_locked(|| SqliteCheckpoint::open(file, S::schema()));
+                    opened.inspect_err(|error| note_wait(error, &mut progress))
                 };
                 Box::new(full.retry(attempt).map_err(NodeError::Storage)?)
             }
@@ -90,6 +94,12 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
         opened.shards.insert(shard, restored.map_err(NodeError::Storage)?);
     }
     Ok(opened)
+}
+
+fn note_wait(error: &StorageError, progress: &mut impl FnMut(String)) {
+    if error.is_full() {
+        progress("waiting for free disk space".into());
+    }
 }
 
 /// The error for a shard's log that lacks required entries.

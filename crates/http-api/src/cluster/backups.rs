@@ -205,6 +205,7 @@ pub(super) fn no_backup(why: NoBackup) -> Box<Problem> {
             format!("the data of this node is damaged ({what}); make the backup on another node"),
         )
         .retry_after(1000),
+        NoBackup::Failed(error) if error.is_full() => Problem::new(Code::NoSpace, format!("this node {error}")),
         NoBackup::Failed(error) => Problem::new(Code::Internal, format!("this node cannot create the file: {error}")),
     })
 }

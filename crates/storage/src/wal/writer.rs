@@ -198,6 +198,20 @@ impl<D: Disk> Wal<D> {
         Ok((wal, recovered))
     }
 
+    /// Like [`Wal::open`], for a log that must [conserve](Wal::conserve) from its start on.
+    ///
+    /// # Errors
+    /// The disk failed, or the log is damaged or incomplete.
+    pub fn open_conserving(
+        disk: D,
+        extent: ExtentFile<D>,
+        options: Options,
+    ) -> Result<(Wal<D>, Recovered), StorageError> {
+        let small = Options { first_segment_bytes: SMALL_SEGMENT_BYTES, segment_bytes: SMALL_SEGMENT_BYTES };
+        let (wal, recovered) = Wal::open(disk, extent, small)?;
+        Ok((Wal { options, is_conserving: true, ..wal }, recovered))
+    }
+
     /// Adds an entry to the next [`Wal::flush`].
     pub fn append(&mut self, shard: ShardId, entry: Entry) {
         self.waiting_bytes += (RECORD_HEADER + entry.data.len()) as u64;

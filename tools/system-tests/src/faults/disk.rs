@@ -39,7 +39,9 @@ pub(super) fn disk_full(run: &Run) -> Result<()> {
                 } else {
                     cluster.kill(leader)?;
                     spawn(cluster, leader)?;
-                    calm(&mut rng);
+                    wait_until("the killed node to load its data", || {
+                        Ok(cluster.get(leader, "/v1/codeq/usage").is_ok_and(|usage| usage.status == 200))
+                    })?;
                 }
                 let make_room = || places.iter().try_for_each(|place| cluster.disks[*place].make_room());
                 let (since, outage) = if has_majority {

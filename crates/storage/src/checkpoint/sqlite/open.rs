@@ -24,7 +24,11 @@ pub(super) fn error(path: &Path, doing: &'static str) -> impl Fn(rusqlite::Error
             Some(DatabaseBusy) => StorageError::Busy { file },
             // SQLite's shared memory is a file too.
             code if code == Some(DiskFull) || cause.sqlite_extended_error_code() == Some(SQLITE_IOERR_SHMSIZE) => {
-                StorageError::failed(doing, &file, std::io::Error::new(std::io::ErrorKind::StorageFull, cause))
+                StorageError::failed(
+                    doing,
+                    &file,
+                    std::io::Error::new(std::io::ErrorKind::StorageFull, "the disk is full"),
+                )
             }
             // This program reads each value with the type that it has written.
             None if matches!(cause, InvalidColumnType(..) | Utf8Error(..)) => {
