@@ -93,7 +93,8 @@ impl Capacity<'_> {
                 _ if held.contains(&place.slice) => Kind::Keys,
                 _ => Kind::Results,
             };
-            let memory = if place.table == COMPLETED { 0 } else { located(usage.tasks) };
+            let of_name = queue.map_or(0, |name| ENTRY_BYTES + name.len() as u64);
+            let memory = of_name + if place.table == COMPLETED { 0 } else { located(usage.tasks) };
             *sums.entry((tenant, kind, queue)).or_default() += Footprint { memory, disk: usage.bytes };
         }
         sums.into_iter().for_each(|((tenant, kind, queue), footprint)| items.add(tenant, kind, queue, footprint));

@@ -166,6 +166,10 @@ impl Admission {
         self.node.disk_space().map_or(0, |(free, total)| total.saturating_sub(free))
     }
 
+    fn other_files_bytes(&self) -> u64 {
+        self.disk_used().saturating_sub(self.node.checkpoint_bytes())
+    }
+
     /// Returns the refusal of a tenant's demand, if there is no room for it. It takes no room.
     pub(crate) fn refusal(&self, tenant: &str, demand: Demand) -> Option<Refusal> {
         self.refusal_under(&self.scarcity()?, tenant, demand)
@@ -221,6 +225,9 @@ impl Admission {
             Shortage::Memory if self.node.is_bloated() => ("retry at another node".into(), 1_000),
             Shortage::Memory => (of_data(|of| of.memory).unwrap_or(advice::OF_NODE.into()), 1_000),
             Shortage::Disk if self.node.sqlite_log_bytes() > self.disk_used() / 4 => (advice::OF_READER.into(), 5_000),
+            Shortage::Disk if self.other_files_bytes() > self.shares.lock().total.disk.max(self.disk_used() / 2) => {
+                (advice::OF_OTHER_FILES.into(), 5_000)
+            }
             Shortage::Disk => (of_data(|of| of.disk).unwrap_or(advice::OF_OTHER_FILES.into()), 5_000),
         };
         let refused = match demand {

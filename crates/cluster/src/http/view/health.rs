@@ -89,7 +89,10 @@ impl Inspection {
         // A tenant must not be able to make the cluster seem ill.
         let faults = self.alarms().into_iter().filter(|alarm| alarm.kind != AlarmKind::QuotaReached.name());
         reasons.extend(faults.map(|alarm| format!("{}: {}: {}", alarm.member, alarm.kind, alarm.text)));
-        let works = quorum.needed > 0 && quorum.reachable >= quorum.needed && leaderless.is_empty();
+        let leads = |name: &str| self.shards.iter().any(|shard| self.name_of(shard.consensus.leader) == name);
+        let is_stopped =
+            self.alarms().iter().any(|alarm| alarm.kind == AlarmKind::ReplicasDiffer.name() && leads(&alarm.member));
+        let works = quorum.needed > 0 && quorum.reachable >= quorum.needed && leaderless.is_empty() && !is_stopped;
         reasons.extend(leaderless);
         if quorum.reachable < quorum.needed || quorum.needed == 0 {
             reasons.push(quorum.summary.clone());
