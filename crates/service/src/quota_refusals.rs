@@ -56,8 +56,9 @@ impl QuotaRefusals {
                 tracing::warn!(event = "queue.quota.reached", tenant = &**tenant, "{text}");
             }
         }
-        (count > 0)
-            .then(|| format!("tenants that their quotas keep refusing: {count}; the log of this node names them"))
+        (count > 0).then(|| {
+            format!("a quota keeps refusing {count} of the tenants; see queue.quota.reached in this member's log")
+        })
     }
 }
 
@@ -76,9 +77,9 @@ mod tests {
         };
         assert_eq!([0, 9, 40, 49].map(|seconds| refuse("acme", FULL, seconds)), [None, None, None, None]);
         assert_eq!([refuse("shop", FULL, 50), refuse("acme", Rejection::NotLive, 50)], [None, None]);
-        let text = "tenants that their quotas keep refusing: 1; the log of this node names them";
+        let text = "a quota keeps refusing 1 of the tenants; see queue.quota.reached in this member's log";
         assert_eq!(refuse("acme", FULL, 50).as_deref(), Some(text));
-        assert!(refuse("shop", FULL, 60).is_some_and(|text| text.contains("refusing: 2")));
+        assert!(refuse("shop", FULL, 60).is_some_and(|text| text.contains("refusing 2 of")));
         assert_eq!(refusals.alarm(Mono(90_000)), None);
     }
 

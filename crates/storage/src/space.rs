@@ -13,7 +13,7 @@ use crate::aside::discard;
 /// Space of the disk that holds a directory, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// Space available to unprivileged users.
+    /// Space available to unprivileged users. 0 if no further file can be created.
     pub free: u64,
     /// Size of the disk.
     pub total: u64,
@@ -28,8 +28,10 @@ pub fn space(directory: &Path) -> Result<Space, StorageError> {
         StorageError::failed("read the free space of", &directory.display().to_string(), cause.into())
     };
     let stats = statvfs(directory).map_err(failed)?;
+    // File systems that make inodes on demand report none.
+    let lacks_inodes = stats.f_files > 0 && stats.f_favail == 0;
     Ok(Space {
-        free: stats.f_bavail.saturating_mul(stats.f_frsize),
+        free: if lacks_inodes { 0 } else { stats.f_bavail.saturating_mul(stats.f_frsize) },
         total: stats.f_blocks.saturating_mul(stats.f_frsize),
     })
 }

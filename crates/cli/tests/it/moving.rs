@@ -77,18 +77,23 @@ fn tasks_keep_their_options() {
         object
     };
     let same = |read: &dyn Fn(&MemoryServer) -> Value| {
-        let [before, after] = [&source, &target].map(|server| without(read(server), &["id", "createdAt", "updatedAt"]));
+        let [before, after] =
+            [&source, &target].map(|server| without(read(server), &["id", "createdAt", "updatedAt", "runAt"]));
         assert_eq!(before, after);
     };
     same(&|server| tasks(server, "full").remove(0));
     same(&|server| server.json(&["queue", "policy", "get", "full"]));
     same(&|server| server.json(&["schedule", "show", "report", "daily"]));
     assert_eq!(target.json(&["queue", "get", "full"])["pauseReason"], "moving");
-    let due = &tasks(&source, "retried")[0]["runAt"];
     let retried = tasks(&target, "retried");
-    let found: Vec<_> =
-        retried.iter().map(|task| json!([task["payload"], task["maxAttempts"], task["runAt"]])).collect();
-    assert_eq!(found, [json!([1, 2, due]), json!([2, 3, due])], "the retry still holds up its key");
+    let found: Vec<_> = retried.iter().map(|task| json!([task["payload"], task["maxAttempts"]])).collect();
+    assert_eq!(found, [json!([1, 2]), json!([2, 3])]);
+    // The retry still holds up its key. The end of a delay is converted between two clocks, each rounded on its own.
+    let due = |task: &Value| task["runAt"].as_str().and_then(api::time::parse).expect("it is delayed");
+    for queue in ["full", "retried"] {
+        let before = due(&tasks(&source, queue)[0]);
+        assert!(tasks(&target, queue).iter().all(|task| due(task).abs_diff(before) <= 1), "{queue}");
+    }
     let id = tasks(&target, "full")[0]["id"].as_str().expect("it has an id").to_owned();
     assert!(run(&target, &["task", "get", &id, "-o", "json"]).contains("1.50"), "the payload keeps its text");
     source.stop();

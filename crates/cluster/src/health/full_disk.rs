@@ -55,7 +55,10 @@ impl FullDisk {
             };
             let Some(directory) = &self.directory else { return Err(error) };
             if waiting.replace(self.health.waiting_writers.clone()).is_none() {
-                tracing::error!(event = "storage.full", "{error}; the node waits for free space, and loses nothing");
+                tracing::error!(
+                    event = "storage.full",
+                    "{error}; the node uses its reserve or waits for space, and loses nothing"
+                );
                 release(directory)?;
                 continue;
             }

@@ -377,7 +377,7 @@ async fn a_quota_that_keeps_refusing_raises_an_alarm() {
     client.post("/tasks", task.clone()).await.problem(429, "quota_exceeded");
     operator.until_alarm("quota-reached", true).await;
     let status = operator.get("/cluster/status").await.text();
-    assert!(status.contains("their quotas keep refusing: 1") && !status.contains("acme"), "{status}");
+    assert!(status.contains("keeps refusing 1 of the tenants") && !status.contains("acme"), "{status}");
     assert_eq!(operator.get("/cluster/health").await.expect(200)["status"], "healthy");
 
     client.post("/admin/values/cleanup", json!({"olderThanSeconds": 0})).await.expect(200);

@@ -86,12 +86,13 @@ impl Inspection {
             .filter(|member| !member.healthy)
             .map(|member| format!("{}: {}", member.name, member.message))
             .collect();
+        let alarms = self.alarms();
+        reasons.extend(alarms.iter().map(|alarm| format!("{}: {}: {}", alarm.member, alarm.kind, alarm.text)));
         // A tenant must not be able to make the cluster seem ill.
-        let faults = self.alarms().into_iter().filter(|alarm| alarm.kind != AlarmKind::QuotaReached.name());
-        reasons.extend(faults.map(|alarm| format!("{}: {}: {}", alarm.member, alarm.kind, alarm.text)));
+        let harmless = alarms.iter().filter(|alarm| alarm.kind == AlarmKind::QuotaReached.name()).count();
         let leads = |name: &str| self.shards.iter().any(|shard| self.name_of(shard.consensus.leader) == name);
         let is_stopped =
-            self.alarms().iter().any(|alarm| alarm.kind == AlarmKind::ReplicasDiffer.name() && leads(&alarm.member));
+            alarms.iter().any(|alarm| alarm.kind == AlarmKind::ReplicasDiffer.name() && leads(&alarm.member));
         let works = quorum.needed > 0 && quorum.reachable >= quorum.needed && leaderless.is_empty() && !is_stopped;
         reasons.extend(leaderless);
         if quorum.reachable < quorum.needed || quorum.needed == 0 {
@@ -100,7 +101,7 @@ impl Inspection {
         if quorum.needed > 0 && quorum.reachable < quorum.needed {
             reasons.push(IF_FOR_GOOD.into());
         }
-        let status = match (works, reasons.is_empty()) {
+        let status = match (works, reasons.len() == harmless) {
             (true, true) => "healthy",
             (true, false) => "degraded",
             (false, _) => "unavailable",

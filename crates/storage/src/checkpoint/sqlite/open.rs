@@ -5,11 +5,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use rusqlite::ffi::SQLITE_IOERR_SHMSIZE;
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::{Connection, ErrorCode, OpenFlags};
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::caches;
 use crate::connection::{BUSY_MAX, keep_plans};
+use crate::space::space;
 
 pub(super) const NEVER_POISONED: &str = "no thread panics while it holds this lock";
 
@@ -17,25 +18,31 @@ pub(super) const NEVER_POISONED: &str = "no thread panics while it holds this lo
 pub(super) fn error(path: &Path, doing: &'static str) -> impl Fn(rusqlite::Error) -> StorageError {
     move |cause| {
         use rusqlite::Error::{InvalidColumnType, Utf8Error};
-        use rusqlite::ErrorCode::{DatabaseBusy, DatabaseCorrupt, DiskFull, NotADatabase};
+        use rusqlite::ErrorCode::{DatabaseBusy, DatabaseCorrupt, NotADatabase};
         let file = path.display().to_string();
         match cause.sqlite_error_code() {
             Some(DatabaseCorrupt | NotADatabase) => StorageError::damaged(&file, None, cause.to_string()),
             Some(DatabaseBusy) => StorageError::Busy { file },
-            // SQLite's shared memory is a file too.
-            code if code == Some(DiskFull) || cause.sqlite_extended_error_code() == Some(SQLITE_IOERR_SHMSIZE) => {
-                StorageError::failed(
-                    doing,
-                    &file,
-                    std::io::Error::new(std::io::ErrorKind::StorageFull, "the disk is full"),
-                )
-            }
+            _ if lacks_space(&cause, path) => StorageError::failed(
+                doing,
+                &file,
+                std::io::Error::new(std::io::ErrorKind::StorageFull, "the disk is full"),
+            ),
             // This program reads each value with the type that it has written.
             None if matches!(cause, InvalidColumnType(..) | Utf8Error(..)) => {
                 StorageError::damaged(&file, None, cause.to_string())
             }
             _ => StorageError::failed(doing, &file, std::io::Error::other(cause)),
         }
+    }
+}
+
+/// SQLite has other codes if it cannot create its log, or extend the file with its shared memory.
+fn lacks_space(cause: &rusqlite::Error, path: &Path) -> bool {
+    match cause.sqlite_error_code() {
+        Some(ErrorCode::DiskFull) => true,
+        Some(ErrorCode::CannotOpen) => space(path).is_ok_and(|space| space.free == 0),
+        _ => cause.sqlite_extended_error_code() == Some(SQLITE_IOERR_SHMSIZE),
     }
 }
 
