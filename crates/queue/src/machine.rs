@@ -467,7 +467,7 @@ impl StateMachine for QueueMachine {
         self.store.begin_op(&op);
         self.with_effects(effects, |machine| match &op {
             // The outcome of a claim copies all its tasks.
-            Op::Claim(op) => claim::claim(&mut machine.store, op, &mut machine.features.observers, |_, _| {}),
+            Op::Claim(op) => _ = claim::claim(&mut machine.store, op, &mut machine.features.observers, |_, _| {}),
             op => drop(machine.apply_op(op)),
         });
         Ok(())

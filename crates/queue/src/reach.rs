@@ -69,7 +69,8 @@ impl References<'_> {
                 reach.claims_follow_policy |= !reach.policies.is_empty();
                 let any = claim.commands.is_empty().then_some(None);
                 for command in claim.commands.iter().copied().map(Some).chain(any) {
-                    *reach.claims.entry((claim.tenant, command)).or_default() += usize::from(claim.count);
+                    let delays = || self.store.delays_max(claim.tenant);
+                    *reach.claims.entry((claim.tenant, command)).or_insert_with(delays) += usize::from(claim.count);
                 }
             }
             // The lease may have ended, and the refusal depends on the state of the task.

@@ -79,6 +79,12 @@ const NAMES: [&str; 4] = ["", "a", "b", "c"];
 /// A random step. Numbers select one of the existing tasks, modulo their count.
 #[derive(Clone, Debug)]
 enum Step {
+    /// Creates five tasks whose leases have expired twice.
+    Suspects {
+        command: u8,
+        fairness_key: Option<u8>,
+        max: u32,
+    },
     Create {
         tenant: u8,
         command: u8,
@@ -288,6 +294,8 @@ fn step() -> impl Strategy<Value = Step> {
                 tenant, command, priority: priority / 3, schedule, key, session, body, max,
                 options: options.map(Box::new)
             }),
+        1 => (0..3u8, option::of(0..2u8), 3..5u32)
+            .prop_map(|(command, fairness_key, max)| Step::Suspects { command, fairness_key, max }),
         12 => (0..2u8, 0..2u8, bool::weighted(0.2), collection::vec(0..3u8, 0..3), 0..3u8, 1..4u8,
             option::of(0..20_000u16))
             .prop_map(|(tenant, worker, instance, commands, order, count, lease)| Step::Claim {
@@ -484,6 +492,8 @@ struct World {
     /// The number of operations that have arrived from another shard.
     arrived: u64,
     looked_at: u64,
+    /// The number of claims that have met only suspects which they could not take.
+    kept_apart: u64,
     steps: u64,
     /// A save in progress: rows per step, the model at the freeze, and the collected rows.
     save: Option<(usize, Model<'static>, Changes)>,
@@ -522,6 +532,7 @@ impl World {
             told: BTreeMap::new(),
             arrived: 0,
             looked_at: 0,
+            kept_apart: 0,
             steps: 0,
             save: None,
             open: false,
@@ -591,6 +602,7 @@ impl World {
                 prop_assert!(self.created.last().is_none_or(|last| last.key < created.id.key), "keys rise");
                 self.created.push(created.id);
             }
+            (Outcome::KeptApart, _) => self.kept_apart += 1,
             (Outcome::Claimed(grants), Outcome::Claimed(expected)) => {
                 // The secret part of a token is random.
                 for (grant, expected) in grants.iter().zip(expected.iter_mut()) {
@@ -661,6 +673,13 @@ impl World {
                     (None, None) => create,
                 };
                 self.apply(&Op::Create(create), joined)
+            }
+            Step::Suspects { command, fairness_key, max } => {
+                let fairness_key = fairness_key.map(|key| KEYS[usize::from(key)].into());
+                let options = TaskMetadata { fairness_key, ..TaskMetadata::default() }.stored();
+                let task = Create { options, ..Create::new(TENANTS[0], COMMANDS[usize::from(*command)], b"1") };
+                let create = Op::Create(Create { max_attempts: Some(*max), ..support::suspect(task) });
+                (0..5).try_for_each(|_| self.apply(&create, joined))
             }
             Step::Claim { tenant, worker, instance, commands, order, count, lease } => {
                 let mut names: Vec<&str> = Vec::new();
@@ -1260,6 +1279,7 @@ impl World {
             told,
             arrived: 0,
             looked_at: 0,
+            kept_apart: 0,
             steps: 0,
             save: None,
             open: false,
@@ -1298,12 +1318,24 @@ impl World {
         let first = lines[0];
         prop_assert_eq!((first.0, first.1, first.2), (id.key.index().0, HistoryKind::Created, None));
         let (mut state, mut attempts, mut before) = (first.3, 0, first);
+        // The history does not record that a claim delays a suspect.
+        let mut error = "";
+        let leads_to = |recorded: Option<State>, state: State, attempts: u32, error: &str| {
+            let is_suspect = attempts >= 2 && error == "LEASE_EXPIRED";
+            recorded == Some(state) || (is_suspect && (recorded, state) == (Some(State::Ready), State::Delayed))
+        };
         for (entry, line) in entries.iter().zip(&lines).skip(1) {
             let (index, what, from, to, attempt, count) = *line;
             let (Some(was), Some(is)) = (from, to) else { return Err(TestCaseError::fail(format!("{lines:?}"))) };
             let is_imported = (before, index) == (first, first.0)
                 && ((what, was) == (HistoryKind::Dead, State::Delayed) || (what, was) == (HistoryKind::Retry, is));
-            prop_assert!(state == from && (may_happen(what, was, is) || is_imported), "{what:?} in {lines:?}");
+            let follows = leads_to(state, was, attempts, error);
+            prop_assert!(follows && (may_happen(what, was, is) || is_imported), "{what:?} in {lines:?}");
+            if matches!(what, HistoryKind::Retry | HistoryKind::Expired | HistoryKind::Dead)
+                || entry.reason == "LEASE_EXPIRED"
+            {
+                error = entry.reason;
+            }
             prop_assert!(index >= before.0 && index <= self.shard.entry().0, "{lines:?}");
             prop_assert!(entry.at <= self.shard.stamps().schedule);
             prop_assert!(count == 1 || what == HistoryKind::Extended, "{lines:?}");
@@ -1326,7 +1358,8 @@ impl World {
             }
             (state, before) = (to, *line);
         }
-        prop_assert_eq!((state, attempts), (Some(view.state), view.attempts), "{:?}", lines);
+        prop_assert!(leads_to(state, view.state, attempts, &view.error), "{:?} after {lines:?}", view.state);
+        prop_assert_eq!(attempts, view.attempts, "{:?}", lines);
         if let Some(told) = self.told.insert(id, lines.clone()) {
             // A heartbeat replaces the one before it.
             let same = told.iter().zip(&lines).take_while(|(told, line)| told == line).count();
@@ -1428,7 +1461,7 @@ fn run_half(half: u8) {
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let config = Config { cases: cases.div_ceil(2), failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
-    let operations = std::cell::Cell::new(0);
+    let (operations, kept_apart) = (std::cell::Cell::new(0), std::cell::Cell::new(0));
     let steps = proptest::collection::vec((step(), proptest::bool::weighted(0.3)), 1..600);
     let upgrade = prop_oneof![Just(usize::MAX), Just(0usize), 0..300usize];
     let outcome = runner.run(&(upgrade, steps), |(upgrade, steps)| {
@@ -1447,10 +1480,12 @@ fn run_half(half: u8) {
             }
             world.run(step, *joined)?;
         }
+        kept_apart.set(kept_apart.get() + world.kept_apart);
         Ok(())
     });
     if let Err(failure) = outcome {
         panic!("{failure}\nreplay with CODEQ_MODEL_SEED={seed} CODEQ_MODEL_CASES={cases}");
     }
     assert!(cases < 400 || operations.get() >= 50_000, "only {} operations were tried", operations.get());
+    assert!(cases < 400 || kept_apart.get() >= 50, "only {} claims have met suspects", kept_apart.get());
 }

@@ -109,6 +109,7 @@ pub fn create(create: Create<'_>) -> Proposal<'_, Creation> {
 pub fn claim(claim: Claim<'_>) -> Proposal<'_, Vec<Grant>> {
     Proposal::new(Op::Claim(claim), |outcome| match outcome {
         Outcome::Claimed(grants) => Some(grants),
+        Outcome::KeptApart => Some(Vec::new()),
         _ => None,
     })
 }

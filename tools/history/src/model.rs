@@ -82,6 +82,7 @@ impl<'a> Model<'a> {
         self.index = index;
         self.created = 0;
         self.expired = 0;
+        self.delayed_suspects = 0;
         self.lease = self.lease.max(lease);
         self.schedule = self.schedule.max(schedule);
         self.stamped = schedule;
@@ -138,7 +139,7 @@ impl<'a> Model<'a> {
     fn apply_one(&mut self, op: &Op<'a>) -> Result<Outcome, Rejection> {
         match op {
             Op::Create(create) => self.create(create),
-            Op::Claim(claim) => Ok(Outcome::Claimed(self.claim(claim))),
+            Op::Claim(claim) => Ok(self.claim(claim)),
             Op::Extend { lease, length } => self.extend(lease, *length, None),
             Op::Progress { lease, length, percent, .. } => self.extend(lease, *length, Some(*percent)),
             Op::Start(lease) | Op::Defer(lease) => self.start(lease, matches!(op, Op::Start(_))),
@@ -684,8 +685,8 @@ impl<'a> Model<'a> {
         Ok(created(self.task(key), max_attempts))
     }
 
-    fn claim(&mut self, claim: &Claim<'a>) -> Vec<Grant> {
-        let mut grants = Vec::new();
+    fn claim(&mut self, claim: &Claim<'a>) -> Outcome {
+        let (mut grants, mut has_kept_apart) = (Vec::new(), false);
         while grants.len() < usize::from(claim.count) {
             let Some((priority, queue, key)) = self.next(claim) else { break };
             if self.has_expired(key) {
@@ -697,7 +698,11 @@ impl<'a> Model<'a> {
                 continue;
             }
             let is_prefetched = claim.free_slots.is_some_and(|slots| grants.len() >= usize::from(slots));
-            if is_prefetched && self.needs_free_slot(key) {
+            let is_kept_apart = self.is_kept_apart(key, claim);
+            has_kept_apart |= is_kept_apart;
+            let stops =
+                if is_kept_apart { !self.can_delay_suspect(claim) } else { is_prefetched && self.needs_free_slot(key) };
+            if stops {
                 break;
             }
             if in_turn(claim) {
@@ -705,6 +710,10 @@ impl<'a> Model<'a> {
                 let served = self.served.entry((queue.0, priority)).or_default();
                 *served = round.max(*served);
                 self.rounds.insert((queue, priority), round + 1);
+            }
+            if is_kept_apart {
+                self.delay_suspect(queue, key);
+                continue;
             }
             let most = self.time_limit(key);
             let length = self.length(queue, claim.lease).min(most);
@@ -734,7 +743,7 @@ impl<'a> Model<'a> {
             let token = LeaseToken { attempt, index: Index(index), suffix: [0; 16] };
             grants.push(Grant { task, token, length: Millis(length) });
         }
-        grants
+        if grants.is_empty() && has_kept_apart { Outcome::KeptApart } else { Outcome::Claimed(grants) }
     }
 
     /// Returns the next task of a claim, with its priority and its queue.
@@ -761,7 +770,7 @@ impl<'a> Model<'a> {
             ClaimOrder::Request if !in_turn(claim) => heads.next(),
             _ => heads.min_by_key(|(priority, queue, place, _)| (9 - priority, round(*priority, *queue), *place)),
         }?;
-        (!self.is_kept_apart(key, claim)).then_some((priority, queue, key))
+        Some((priority, queue, key))
     }
 
     /// Returns the task whose lease the caller holds: the token or worker is the current one, and the deadline has not

@@ -79,3 +79,36 @@ fn idle_sessions_beyond_the_budget_are_forgotten() {
     assert_eq!(server.call("GET", "queues/mail", "")["enqueuedTotal"], 2_700);
     server.stop();
 }
+
+/// Goal: a process that holds a suspect gets the task behind 300 others with one claim that does not wait. Its waiting
+/// claim does not keep the suspects from a process that has begun to wait later.
+#[test]
+fn suspects_keep_no_process_from_its_tasks() {
+    let mut server = Fixture::start(&[]);
+    let claim = |server: &Fixture, instance: &str, count: u32, wait: u32| {
+        let body = json!({"commands": ["work"], "instance": instance, "count": count, "waitSeconds": wait});
+        let answer =
+            send("POST", &server.addr, "/v1/codeq/tasks/claim/batch", None, &body.to_string()).expect("it answers");
+        assert!(answer.status < 300, "{answer:?}");
+        if answer.status == 204 { Vec::new() } else { answer.json()["tasks"].as_array().expect("a list").clone() }
+    };
+    let tasks = vec![json!({"command": "work", "payload": "suspect", "maxAttempts": 3}); 100];
+    (0..3).for_each(|_| drop(server.call("POST", "tasks/batch", &json!({"tasks": tasks}).to_string())));
+    for _ in 0..2 {
+        (0..3).for_each(|_| assert_eq!(claim(&server, "dead", 100, 0).len(), 100));
+        // The leases end, and then the backoff.
+        (0..2).for_each(|_| assert_eq!(server.ask("advance 3600000"), "ok"));
+    }
+    server.call("POST", "tasks", r#"{"command":"work","payload":"plain"}"#);
+    for payload in ["suspect", "plain"] {
+        assert_eq!(claim(&server, "busy", 1, 0)[0]["payload"], payload);
+    }
+    std::thread::scope(|scope| {
+        let busy = scope.spawn(|| claim(&server, "busy", 1, 30));
+        eventually("it waits", || (server.call("GET", "workers", "")["workers"][0]["waiting"] == 1).then_some(()));
+        assert_eq!(claim(&server, "idle", 1, 10).len(), 1);
+        server.call("POST", "tasks", r#"{"command":"work","payload":"plain"}"#);
+        assert_eq!(busy.join().expect("it is answered")[0]["payload"], "plain");
+    });
+    server.stop();
+}

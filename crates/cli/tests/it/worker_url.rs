@@ -203,14 +203,18 @@ fn a_worker_has_either_a_program_or_a_valid_url() {
 /// only while the deadly one does not run.
 #[test]
 fn a_task_that_kills_its_worker_dies_alone() {
-    let (mut server, (listener, url)) = (Fixture::start(&[]), listen());
+    let mut server = Fixture::start(&[]);
     let tasks: Vec<Value> = (0..100).map(|number| json!({"command": "work", "payload": number})).collect();
     server.call("POST", "tasks/batch", &json!({"tasks": tasks}).to_string());
     let endpoint = format!("http://{}", server.addr);
-    let args = ["worker", "run", "work", "--url", &url, "--slots", "100", "--lease", "10m"];
-    let start = || Codeq::start(&args, &[("CODEQ_ENDPOINTS", &endpoint)]);
+    // Each worker has its own listener, because a dead one can leave requests behind.
+    let start = || {
+        let (listener, url) = listen();
+        let args = ["worker", "run", "work", "--url", &url, "--slots", "100", "--lease", "10m"];
+        (Codeq::start(&args, &[("CODEQ_ENDPOINTS", &endpoint)]), listener)
+    };
     let depth = |server: &Fixture, name| server.call("GET", "admin/queues/work", "")[name].as_u64().expect("a count");
-    let (mut worker, mut crashes, mut completed) = (start(), 0, 0);
+    let ((mut worker, mut listener), mut crashes, mut completed) = (start(), 0, 0);
     while completed + depth(&server, "dlq") < 100 {
         let mut running = Vec::new();
         while (running.len() as u64) < depth(&server, "inProgress").max(if crashes < 2 { 100 } else { 1 }) {
@@ -220,7 +224,7 @@ fn a_task_that_kills_its_worker_dies_alone() {
             worker.stop(Signal::SIGKILL);
             // The leases end, and then the backoff.
             (0..2).for_each(|_| assert_eq!(server.ask("advance 3600000"), "ok"));
-            (worker, crashes) = (start(), crashes + 1);
+            ((worker, listener), crashes) = (start(), crashes + 1);
             continue;
         }
         for posted in running {

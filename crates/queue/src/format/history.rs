@@ -232,6 +232,12 @@ impl History {
     }
 }
 
+/// Returns the state to which the last entry of a history leads.
+pub(crate) fn last_state(history: &[u8]) -> Option<State> {
+    let mut reader = Reader::new(history);
+    std::iter::from_fn(|| Entry::read((Index(0), ScheduleTime(0)), &mut reader).ok()).last()?.to
+}
+
 /// Returns the known history of a task, including its creation. `task` must have been read with its history.
 ///
 /// # Errors

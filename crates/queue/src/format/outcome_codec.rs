@@ -40,6 +40,7 @@ const CREATED_WITH_PRIORITY: u8 = 16;
 const POLICY_SET: u8 = 17;
 const ADDED: u8 = 18;
 const STORED: u8 = 20;
+const KEPT_APART: u8 = 21;
 const NOT_LIVE: u8 = 1;
 const NOT_LEASED: u8 = 2;
 const NOT_OWNER: u8 = 3;
@@ -117,6 +118,7 @@ pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
             bytes.put_varint(until.0);
             bytes.put_u8(u8::from(*cancel_requested));
         }
+        Outcome::KeptApart => bytes.put_u8(KEPT_APART),
         Outcome::Released => bytes.put_u8(RELEASED),
         Outcome::Retried { delay, attempts } => {
             bytes.put_u8(RETRIED);
@@ -206,6 +208,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Outcome, Malformed> {
             Outcome::Claimed((0..count).map(|_| grant()).collect::<Result<_, _>>()?)
         }
         EXTENDED => Outcome::Extended { remaining: Millis(r.varint()?), until: time(r)?, cancel_requested: flag(r)? },
+        KEPT_APART => Outcome::KeptApart,
         RELEASED => Outcome::Released,
         RETRIED => Outcome::Retried { delay: Millis(r.varint()?), attempts: r.narrow()? },
         DEAD_LETTERED => Outcome::DeadLettered { attempts: r.narrow()? },

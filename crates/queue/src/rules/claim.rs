@@ -36,7 +36,7 @@ struct Holder {
 /// Applies a claim whose client waits for the outcome.
 pub(crate) fn outcome(store: &mut TaskStore, op: &Claim<'_>, observer: &mut impl TaskObserver) -> Outcome {
     let mut grants = Vec::with_capacity(usize::from(op.count).min(store.tasks().len()));
-    claim(store, op, observer, |store, Leased { slot, token, length }| {
+    let has_kept_apart = claim(store, op, observer, |store, Leased { slot, token, length }| {
         let leased = store.tasks().get(slot);
         let mut task = store.view(leased);
         // Such a worker enforces the limit itself, from the start of the function.
@@ -45,21 +45,28 @@ pub(crate) fn outcome(store: &mut TaskStore, op: &Claim<'_>, observer: &mut impl
         }
         grants.push(Grant { task, token, length });
     });
-    if op.count == 0 && store.next_for(op).is_some() { Outcome::Done } else { Outcome::Claimed(grants) }
+    if op.count == 0 && store.next_for(op).is_some() {
+        Outcome::Done
+    } else if grants.is_empty() && has_kept_apart {
+        Outcome::KeptApart
+    } else {
+        Outcome::Claimed(grants)
+    }
 }
 
-/// Leases ready tasks until the claim has its number or its size, or finds no further task.
+/// Leases ready tasks until the claim has its number or its size, or finds no further task. Returns whether it has
+/// met a suspect that its holder cannot take.
 pub(crate) fn claim(
     store: &mut TaskStore,
     claim: &Claim<'_>,
     observer: &mut impl TaskObserver,
     mut on_leased: impl FnMut(&TaskStore, Leased),
-) {
+) -> bool {
     if claim.records_instances {
         store.record_instances();
     }
     let holder = Holder { worker: claim.worker.into(), instance: claim.instance.into() };
-    let mut count = 0;
+    let (mut count, mut has_kept_apart) = (0, false);
     let mut room = claim.bytes_max.unwrap_or(u64::MAX);
     while count < claim.count {
         let Some(selection) = store.next_for(claim) else { break };
@@ -73,6 +80,14 @@ pub(crate) fn claim(
                 break;
             }
             store.expire(store.first_of(&selection), observer);
+            continue;
+        }
+        if store.is_kept_apart(store.selected(&selection), claim) {
+            has_kept_apart = true;
+            if !store.delay_suspect(&selection, claim) {
+                store.wake_claims(selection.queue);
+                break;
+            }
             continue;
         }
         let is_prefetched = claim.free_slots.is_some_and(|slots| count >= slots);
@@ -92,6 +107,7 @@ pub(crate) fn claim(
         on_leased(store, leased);
         count += 1;
     }
+    has_kept_apart
 }
 
 /// Returns whether a task must start as soon as it is claimed: a limit counts its lease, it can expire, or it may have

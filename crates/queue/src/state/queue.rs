@@ -125,8 +125,9 @@ pub(crate) struct Tenant {
     pub(crate) ready: usize,
     /// (holder, queue) for the leases of queues that limit the number of their holders.
     pub(crate) held: BTreeSet<(u64, u32)>,
-    /// Its leased suspects by (holder, task key), each with the number of suspects that its holder may have.
-    pub(crate) suspects: BTreeMap<(u64, u64), usize>,
+    /// Its leased suspects by (holder, task key), each with the number of suspects that its holder may have, and
+    /// the entry that has leased it.
+    pub(crate) suspects: BTreeMap<(u64, u64), (usize, Index)>,
     /// Its limits, if it has some.
     pub(crate) limiter: Option<Box<TenantLimiter>>,
     pub(crate) quota: Quota,

@@ -27,11 +27,6 @@ pub(crate) fn places_of(tenant: &str, holder: u64) -> WaitKey {
     WaitKey(mix_all(&[work_of(tenant).0, holder]))
 }
 
-/// Returns the key for claims that have stopped at a suspect. The key has no supplier: each of its claims is looked at.
-pub(crate) fn suspects_of(tenant: &str) -> WaitKey {
-    hash(&[tenant, "::"])
-}
-
 /// Clients choose the names, so the hash must make it infeasible to find a name with a given hash.
 pub(crate) fn hash(parts: &[&str]) -> WaitKey {
     let mut hasher = SipHasher24::new();

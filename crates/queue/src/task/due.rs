@@ -3,6 +3,7 @@
 use base::Stamps;
 use base::machine::Notice;
 
+use crate::format::history::last_state;
 use crate::state::task::{Lease, Slot, Stage};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
@@ -65,8 +66,12 @@ impl TaskStore {
             Stage::Delayed(_) => {
                 self.leave_stage(slot);
                 self.become_ready(slot);
-                let (from, to) = (Some(State::Delayed), Some(State::Ready));
-                let attempt = self.tasks.get(slot).attempts;
+                let task = self.tasks.get(slot);
+                // A claim can delay a suspect very often. Like the beginning of such a delay, its end is not recorded.
+                if self.is_suspect(task) && last_state(task.history()) != Some(State::Delayed) {
+                    return;
+                }
+                let (from, to, attempt) = (Some(State::Delayed), Some(State::Ready), task.attempts);
                 self.note(slot, HistoryKind::Ready, &HistoryNote { from, to, attempt, ..HistoryNote::default() });
             }
             Stage::Leased(_) => {

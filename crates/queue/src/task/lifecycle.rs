@@ -117,7 +117,7 @@ impl TaskStore {
     }
 
     /// Delays a task that is in no index.
-    fn become_delayed(&mut self, slot: Slot, due: Due) {
+    pub(super) fn become_delayed(&mut self, slot: Slot, due: Due) {
         self.change(slot);
         self.watch_expiry(slot);
         let task = self.tasks.slab.get_mut(slot);
@@ -252,8 +252,7 @@ impl TaskStore {
             self.finish(slot, &Ending::Dead(Failure { message: error, details }), observer);
             return AttemptEnd::Dead { attempts };
         }
-        let random =
-            base::rng::mix_all(&[self.ids.incarnation_of(task.key), task.key, u64::from(attempts), self.entry.index.0]);
+        let random = self.random_for(task);
         let of_queue = self.queue_policy(task.queue).map(|own| &own.backoff);
         let options = task.extras.as_ref().and_then(|extras| extras.packed.options()).unwrap_or_default();
         let own = of_queue.into_iter().chain(&options.retry);
@@ -290,6 +289,11 @@ impl TaskStore {
         self.note(slot, what, &note);
         self.count_transition(self.tasks.get(slot).queue, Transition::Retried);
         AttemptEnd::Retried { delay, attempts }
+    }
+
+    /// Returns the random number for a delay of `task` that begins in this entry.
+    pub(super) fn random_for(&self, task: &Task) -> u64 {
+        base::rng::mix_all(&[self.ids.incarnation_of(task.key), task.key, u64::from(task.attempts), self.entry.index.0])
     }
 
     /// Replaces the error of a live task.

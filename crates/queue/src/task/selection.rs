@@ -7,7 +7,7 @@ use base::machine::WaitKey;
 use crate::state::limiter::Access;
 use crate::state::queue::Supplier;
 use crate::state::task::{Slot, Task, holder};
-use crate::state::wait_keys::{place_in, places_of, suspects_of, work_in, work_of};
+use crate::state::wait_keys::{place_in, places_of, work_in, work_of};
 use crate::state::window::Order;
 use crate::task::store::TaskStore;
 use crate::types::op::{Claim, ClaimOrder};
@@ -20,11 +20,6 @@ const RECENT_KEYS: usize = 16;
 impl TaskStore {
     /// Selects the ready task for a claim. The result contains the queue whose turn it was, if turns decided.
     pub(crate) fn next_for(&self, claim: &Claim<'_>) -> Option<Selection> {
-        self.first_for(claim).filter(|first| !self.is_kept_apart(self.selected(first), claim))
-    }
-
-    /// Like [`TaskStore::next_for`], but also selects a suspect at which the claim stops.
-    fn first_for(&self, claim: &Claim<'_>) -> Option<Selection> {
         if self.full_tenant(claim.tenant).is_some() {
             return None;
         }
@@ -105,9 +100,6 @@ impl TaskStore {
         if let Some(room) = self.full_tenant(claim.tenant) {
             return keys.push(room);
         }
-        if self.first_for(claim).is_some() {
-            return keys.push(suspects_of(claim.tenant));
-        }
         if claim.commands.is_empty() {
             keys.push(work_of(claim.tenant));
             keys.extend(self.held_by(claim).map(|queue| self.tasks.queues[queue as usize].wait_keys[0]));
@@ -178,14 +170,11 @@ impl TaskStore {
     pub(crate) fn wake_claims(&mut self, queue: u32) {
         let entry = &self.tasks.queues[queue as usize];
         let newcomers = entry.limiter.as_ref().map(|_| place_in(&entry.tenant, &entry.command));
-        entry.wait_keys.into_iter().chain(newcomers).for_each(|key| self.wake(key));
-        self.wake_kept_apart(queue);
-    }
-
-    pub(super) fn wake(&mut self, key: WaitKey) {
-        // A key may repeat, and a search of all would make a large entry quadratic.
-        if !self.effects.woken.iter().rev().take(RECENT_KEYS).any(|woken| *woken == key) {
-            self.effects.woken.push(key);
+        for key in entry.wait_keys.into_iter().chain(newcomers) {
+            // A key may repeat, and a search of all would make a large entry quadratic.
+            if !self.effects.woken.iter().rev().take(RECENT_KEYS).any(|woken| *woken == key) {
+                self.effects.woken.push(key);
+            }
         }
     }
 }

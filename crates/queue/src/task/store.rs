@@ -89,6 +89,8 @@ pub(super) struct EntryCounts {
     pub(super) grants: u32,
     /// The number of expired tasks that claims have ended.
     pub(super) expiries: usize,
+    /// The number of suspects that claims have delayed.
+    pub(super) delays: usize,
 }
 
 impl TaskStore {

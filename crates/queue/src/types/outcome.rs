@@ -18,6 +18,8 @@ pub enum Outcome {
     Replayed(TaskId),
     /// The leased tasks, at most as many as requested. Empty if no task was ready.
     Claimed(Vec<Grant>),
+    /// The claim has met only suspects that its holder cannot take. Other tasks may be ready behind them.
+    KeptApart,
     /// The lease was extended.
     Extended {
         /// Time until the lease expires.

@@ -728,7 +728,7 @@ fn outcomes() -> Vec<Outcome> {
         .chain([Addition::Done { id: [7; 16], has_discarded: true }, Addition::Dormant([7; 16])].map(Outcome::Added))
         .chain([Rejection::WrongShard, Rejection::IsSpread, Rejection::TooManySpread].map(Outcome::Rejected))
         .chain([Outcome::Stored(Stored { is_new: true, sum: -300 }), Outcome::Rejected(Rejection::KeyCollision)])
-        .chain([Outcome::Rejected(Rejection::KeyFull)])
+        .chain([Outcome::Rejected(Rejection::KeyFull), Outcome::KeptApart])
         .collect()
 }
 

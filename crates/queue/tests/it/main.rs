@@ -25,6 +25,7 @@ mod scripts;
 mod sessions;
 mod spread;
 mod support;
+mod suspects;
 mod timers;
 mod values;
 mod waiting;

@@ -9,6 +9,7 @@ mod keys;
 pub(crate) mod member;
 mod workload;
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -16,9 +17,10 @@ use base::machine::{Admission, StateMachine};
 use base::rng::SplitMix;
 use base::rows::{Changes, RowSource};
 use base::{Millis, ScheduleTime};
+use queue::history::entries;
 use queue::op::Create;
 use queue::outcome::OwnedCredential;
-use queue::{Answer, Op, Outcome, Payload, Query, QueueMachine, TaskView, codec};
+use queue::{Answer, Op, Outcome, Payload, Query, QueueMachine, State, TaskView, codec};
 
 use self::member::{ALLOW_PAGING, Member, START, STEPS_MAX, apply, encoded};
 use self::workload::Workload;
@@ -39,6 +41,13 @@ fn paging_changes_no_outcome_answer_or_row() {
     }
     let counts = [seen.waiting_entries, seen.waiting_queries, seen.entries_during_fetches, seen.partial_starts];
     assert!(counts.iter().chain([&seen.reserves_for_keys]).all(|count| *count >= cases), "too little paging: {seen:?}");
+    let suspects = [
+        seen.suspects_without_lane,
+        seen.suspects_in_lanes,
+        seen.suspects_in_limited_lanes,
+        seen.suspects_in_paced_lanes,
+    ];
+    assert!(suspects.iter().all(|count| *count >= cases), "too few delayed suspects: {seen:?}");
 }
 
 /// How often the cases have depended on paging.
@@ -49,6 +58,11 @@ struct Coverage {
     entries_during_fetches: u64,
     partial_starts: u64,
     reserves_for_keys: u64,
+    /// Suspects that claims have delayed while tasks were on disk.
+    suspects_without_lane: u64,
+    suspects_in_lanes: u64,
+    suspects_in_limited_lanes: u64,
+    suspects_in_paced_lanes: u64,
 }
 
 /// A save of both replicas. The plain one has collected all its rows at the freeze.
@@ -147,7 +161,9 @@ impl<'a> Pair<'a> {
         self.seen.entries_during_fetches += u64::from(self.paged.is_fetching());
 
         let outcomes = apply(&mut self.plain, operations).into_iter().zip(apply(&mut self.paged.shard, operations));
+        let mut has_kept_apart = false;
         for (op, (mut plain, mut paged)) in decoded.iter().zip(outcomes) {
+            has_kept_apart |= plain == Outcome::KeptApart;
             views(&mut plain).into_iter().zip(views(&mut paged)).for_each(|(one, other)| ignore_residence(one, other));
             assert_eq!(plain, paged, "{op:?}");
             self.workload.on_outcome(plain);
@@ -156,6 +172,32 @@ impl<'a> Pair<'a> {
         assert_eq!(self.plain.machine.digest(), self.paged.shard.machine.digest());
         for key in &self.plain.effects.woken {
             assert_eq!(self.plain.machine.available(*key), self.paged.shard.machine.available(*key));
+        }
+        if has_kept_apart && self.paged.usage().paged_tasks > 0 {
+            self.count_delayed_suspects();
+        }
+    }
+
+    /// Counts the tasks that the last entry has delayed without a record.
+    fn count_delayed_suspects(&mut self) {
+        let (Answer::Queues(queues), _) = self.plain.query(&Query::Queues) else { panic!("asked for queues") };
+        for task in BTreeSet::from_iter(&self.workload.tasks).into_iter().filter_map(|id| self.plain.history(*id)) {
+            let recorded = || entries(&task).expect("a history can be read").last().and_then(|entry| entry.to);
+            if (task.state, task.updated_at) != (State::Delayed, self.plain.stamps.schedule)
+                || recorded() != Some(State::Ready)
+            {
+                continue;
+            }
+            if task.options.as_ref().is_none_or(|options| options.fairness_key.is_none()) {
+                self.seen.suspects_without_lane += 1;
+                continue;
+            }
+            self.seen.suspects_in_lanes += 1;
+            let queue = queues.iter().find(|queue| (&queue.tenant, &queue.command) == (&task.tenant, &task.command));
+            if let Some(view) = queue.and_then(|queue| queue.policy.as_ref()) {
+                self.seen.suspects_in_limited_lanes += u64::from(view.policy.limits.in_flight_per_key.is_some());
+                self.seen.suspects_in_paced_lanes += u64::from(view.policy.limits.rate_per_key.is_some());
+            }
         }
     }
 
@@ -311,7 +353,7 @@ impl<'a> Pair<'a> {
                 // Recent results are not saved, but those here are small.
                 let on_disk = |page: &queue::account::Page| {
                     let items = page.items.iter().filter(|item| item.footprint.disk > 0);
-                    std::collections::BTreeSet::from_iter(
+                    BTreeSet::from_iter(
                         items.map(|item| (item.tenant.clone(), item.kind, item.queue.clone(), item.footprint.disk)),
                     )
                 };

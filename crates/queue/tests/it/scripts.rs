@@ -87,6 +87,7 @@ impl Script {
             }
             Outcome::Rejected(rejection) => format!("rejected: {}\n", self.reason(rejection)),
             Outcome::Released
+            | Outcome::KeptApart
             | Outcome::DeadLettered { .. }
             | Outcome::Cancelled(_)
             | Outcome::Redriven(_)

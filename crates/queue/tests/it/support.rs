@@ -9,8 +9,8 @@ use queue::account::{Account, Kind};
 use queue::admission::{Footprint, ShardUsage};
 use queue::batches::record::{Found, key_of, read_result};
 use queue::batches::{BatchOf, BatchRow, batch_id};
-use queue::op::{Claim, ClaimOrder, Credential, LeaseRef};
-use queue::options::{Dependency, StoredResult};
+use queue::op::{Claim, ClaimOrder, Create, Credential, LeaseRef};
+use queue::options::{Dependency, LastAttempt, StoredResult, TaskMetadata};
 use queue::outcome::{Grant, Outcome, TaskView};
 use queue::{Answer, Op, Payload, Policy, Query, QueueMachine, TaskId, codec, record};
 
@@ -266,4 +266,12 @@ pub(crate) fn claim(shard: &mut Shard, worker: &str) -> Option<Grant> {
 /// The lease of a task that [`claim`] has returned.
 pub(crate) fn lease(grant: &Grant) -> LeaseRef<'_> {
     LeaseRef { tenant: "acme", task: grant.task.id.key, credential: Credential::Token(grant.token) }
+}
+
+/// Returns `task` as a suspect before its last attempt.
+pub(crate) fn suspect(task: Create<'_>) -> Create<'_> {
+    let last = LastAttempt { number: 2, error: "LEASE_EXPIRED".into(), ..LastAttempt::default() };
+    let options = task.options.as_deref().cloned().unwrap_or_default();
+    let options = TaskMetadata { last_attempt: Some(Box::new(last)), ..options }.stored();
+    Create { max_attempts: Some(3), options, ..task }
 }

@@ -9,7 +9,7 @@ use base::rng::SplitMix;
 use queue::op::{Claim, ClaimOrder, Create, Credential, End, LeaseRef, SetPolicy};
 use queue::outcome::Outcome;
 use queue::queue_policy::{QueuePolicy, Rate, TenantLimits};
-use queue::{Edition, LeaseToken, Op, TaskKey, codec};
+use queue::{LeaseToken, Op, TaskKey, codec};
 
 use crate::support::Shard;
 
@@ -224,61 +224,4 @@ fn each_form_of_a_claim_waits() {
     for claim in [plain, with_instance, recorded] {
         assert!(line.keys(&claim).is_some_and(|keys| !keys.is_empty()), "{claim:?}");
     }
-}
-
-/// Returns a shard with 30 tasks of the queue `a`, whose leases have expired `crashes` times.
-fn after_crashes(crashes: usize, adopts: bool) -> Line {
-    let mut line = Line { shard: Shard::new(0), waiting: Vec::new(), leases: Vec::new() };
-    line.apply(&if adopts { Op::Adopt(Edition::V7) } else { Op::AdoptRules { is_from_0_4: false } });
-    line.shard.apply_all(&vec![create("a"); 30]);
-    for _ in 0..crashes {
-        for instance in 0..30 {
-            line.apply(&Op::Claim(Claim {
-                instance: &instance.to_string(),
-                ..claim("w1", vec!["a"], ClaimOrder::Fair)
-            }));
-        }
-        // The leases end, and then the backoff.
-        for _ in 0..2 {
-            line.shard.advance(Millis(3_600_000));
-            line.shard.tick();
-        }
-    }
-    line.leases.clear();
-    line
-}
-
-/// Goal: a first crash limits nothing. After further ones, a holder gets fewer and fewer of the tasks, however often it
-/// claims, and also after a restart. Another holder gets as many. The edition before has no limit.
-#[test]
-fn suspects_share_a_holder_less_and_less() {
-    let taken = |line: &mut Line, worker| {
-        line.apply(&Op::Claim(Claim { count: 100, ..claim(worker, Vec::new(), ClaimOrder::Fair) }));
-        line.leases.drain(..).count()
-    };
-    for (crashes, first, second) in [(1, 30, 0), (2, 25, 5), (3, 5, 5), (4, 1, 1)] {
-        let mut line = after_crashes(crashes, true);
-        assert_eq!([taken(&mut line, "w1"), taken(&mut line, "w1")], [first, 0], "{crashes} crashes");
-        line.shard.restart();
-        assert_eq!([taken(&mut line, "w1"), taken(&mut line, "w2")], [0, second], "{crashes} crashes");
-    }
-    assert_eq!(taken(&mut after_crashes(4, false), "w1"), 30);
-}
-
-/// Goal: a claim that has stopped at a suspect needs no entry while it waits. It continues when a task with a higher
-/// priority arrives, and when its holder has finished its suspect.
-#[test]
-fn a_claim_waits_at_a_suspect() {
-    let mut line = after_crashes(4, true);
-    (0..3).for_each(|_| line.claim(claim("w1", vec!["a"], ClaimOrder::Fair)));
-    let entry = line.shard.entry();
-    line.serve("the worker has a suspect");
-    assert_eq!((line.shard.entry(), line.waiting.len()), (entry, 2));
-    line.apply(&Op::Create(Create { priority: 9, ..Create::new("acme", "a", b"1") }));
-    line.serve("another task is first");
-    assert_eq!(line.waiting.len(), 1);
-    let (task, token) = line.leases[0];
-    line.apply(&LeaseRef { tenant: "acme", task, credential: Credential::Token(token) }.end(End::complete(b"{}", "")));
-    line.serve("the suspect has completed");
-    assert_eq!((line.waiting.len(), line.leases.len()), (0, 3));
 }

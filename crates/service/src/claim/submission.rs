@@ -1,12 +1,12 @@
 //! Submits the plan of a claim, so that only one shard leases tasks for it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base::{Millis, Position, ShardId};
 use cluster::{Operations, Unavailable};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use queue::op::Claim;
-use queue::outcome::Grant;
+use queue::outcome::{Grant, Outcome};
 
 use crate::claim::ranking::Plan;
 use crate::operations::{self, Proposal};
@@ -14,6 +14,9 @@ use crate::shards::Shards;
 
 /// How many times a waiting claim is submitted again after a leader is lost.
 const RESUBMITS_MAX: u32 = 3;
+
+/// For how long a claim without a wait is submitted again while it meets only suspects that its worker cannot take.
+const PASSING_MAX: Duration = Duration::from_secs(1);
 
 /// The position of a claim, and its tasks.
 pub(super) type Claimed = (Position, Vec<Grant>);
@@ -102,20 +105,20 @@ fn submit<'s, T>(
     operations.push(|bytes| proposal.encode(bytes));
     let outcome_type = proposal.outcome_type();
     async move {
-        let end = wait.map(|wait| Instant::now() + wait.to_std());
+        let end = Instant::now() + wait.map_or(PASSING_MAX, Millis::to_std);
         let mut resubmits = 0;
         let (position, mut outcomes) = loop {
-            let again = end.filter(|_| resubmits < RESUBMITS_MAX).map(|end| (end, operations.clone()));
-            match (shards.submit_all(shard, operations, wait).await, again) {
+            match shards.submit_all(shard, operations.clone(), wait).await {
                 // The failed leader most likely granted nothing. If it granted tasks, they return to their queue when
                 // their leases expire, as with any worker that fails.
-                (Err(Unavailable::Unknown), Some((end, again))) if Instant::now() < end => {
-                    let left = end.saturating_duration_since(Instant::now());
-                    (operations, wait) = (again, Some(Millis(left.as_millis() as u64)));
+                Err(Unavailable::Unknown) if wait.is_some() && resubmits < RESUBMITS_MAX && Instant::now() < end => {
                     resubmits += 1;
                 }
-                (submitted, _) => break submitted?,
+                // A waiting claim thereby loses its place in the line, so that other workers get the next suspects.
+                Ok((_, outcomes)) if outcomes[..] == [Outcome::KeptApart] && Instant::now() < end => {}
+                submitted => break submitted?,
             }
+            wait = wait.map(|_| Millis(end.saturating_duration_since(Instant::now()).as_millis() as u64));
         };
         // The state machine rejects no claim.
         Ok((position, outcome_type.read(outcomes.pop())?.map_err(|_| Unavailable::Unknown)?))

@@ -171,6 +171,8 @@ impl TaskStore {
         let entry = self.tasks.queue(queue);
         // Each of these events removes one task from the lists, and closes at most one lane.
         let events = course.claims(entry) + reach.departures;
+        // A suspect that is delayed counts for no limit of its lane.
+        let delays = self.delays_max(&entry.tenant) as u64;
         let names_queue =
             |(tenant, command, _): &(&str, &str, _)| (*tenant, *command) == (&entry.tenant, &entry.command);
         let has_new_rules = course.reach.claims_follow_policy && course.reach.policies.iter().any(names_queue);
@@ -202,7 +204,8 @@ impl TaskStore {
             for (name, reach) in &mut reach.lanes {
                 let Some(lane) = keyed.lanes.get(*name) else { continue };
                 let per_round = self.weight_of_key(queue, name).max(listed.get(name).copied().unwrap_or(0));
-                let allowed = room(lane).saturating_add(reach.ends as u64).min(starts(name));
+                let leases = room(lane).saturating_add(reach.ends as u64).min(starts(name));
+                let allowed = leases.saturating_add(delays);
                 reach.departures[priority] += allowed.min(most.min(rounds * per_round) as u64) as usize;
             }
         }

@@ -24,7 +24,7 @@ pub(crate) struct Reach<'a> {
     pub(crate) tasks: Vec<(TaskKey, Scope)>,
     /// Idempotency keys.
     pub(crate) keys: Vec<KeyScope>,
-    /// The number of tasks that claims ask for, by tenant and queue. `None`: any queue.
+    /// The number of tasks that claims ask for or can delay, by tenant and queue. `None`: any queue.
     pub(crate) claims: BTreeMap<(&'a str, Option<&'a str>), usize>,
     /// Whether an operation can pause, limit or delete a queue.
     pub(crate) closes_queues: bool,

@@ -7,11 +7,12 @@ use base::rows::{Changes, Unreadable};
 use queue::checkpoint::LIVE;
 use queue::op::{Create, ReadyAt, SetPolicy};
 use queue::options::TaskMetadata;
-use queue::queue_policy::{QueueLimits, QueuePolicy};
-use queue::{Op, Outcome, Rejection};
+use queue::queue_policy::{QueueLimits, QueuePolicy, Rate};
+use queue::{Edition, Op, Outcome, Rejection};
 
 use super::examples::{cancel, claimed, create, mail, run, save_and_evict, with_paging};
-use super::member::Member;
+use super::member::{Member, claim};
+use crate::support::suspect;
 
 #[test]
 fn a_flood_leaves_memory_and_keeps_its_order() {
@@ -121,9 +122,7 @@ fn a_full_key_refuses_only_its_own_tasks_also_if_they_are_on_disk() {
     create(&mut member, &fair("flood"), 20);
     create(&mut member, &Create { schedule: ReadyAt::After(Millis(60_000)), ..fair("flood") }, 20);
     let limits = QueueLimits { pending_per_key: Some(40), ..QueueLimits::default() };
-    let policy = Some(Arc::new(QueuePolicy { limits, ..QueuePolicy::default() }));
-    let set = SetPolicy { tenant: "acme", command: "mail", policy, version: None, by: "ann" };
-    run(&mut member, &[Op::SetPolicy(set)]).unwrap();
+    limit(&mut member, limits);
     member.restart();
     let full = Ok(vec![Outcome::Rejected(Rejection::KeyFull)]);
 
@@ -148,6 +147,29 @@ fn a_vanished_held_task_is_an_error_and_is_not_skipped() {
     assert!(error.contains(&format!("lacks row {}", ids[20].key.0)), "{error}");
     member.shard.store = intact;
     assert_eq!(claimed(&mut member, 30), Ok(ids));
+}
+
+/// Goal: a claim finds the suspects of a lane that it delays, although they are far more than the lane may start.
+#[test]
+fn a_claim_passes_suspects_on_disk() {
+    let rate_per_key = Some(Rate::per_minute(1, 2));
+    for (in_flight_per_key, rate_per_key) in [(None, None), (Some(2), None), (None, rate_per_key)] {
+        let mut member = adopted();
+        member.shard.apply(&Op::Adopt(Edition::V7));
+        limit(&mut member, QueueLimits { in_flight_per_key, rate_per_key, ..QueueLimits::default() });
+        let suspects = create(&mut member, &suspect(fair("flood")), 300);
+        let behind = create(&mut member, &fair("flood"), 1);
+        assert_eq!(claimed(&mut member, 5), Ok(vec![suspects[0]]));
+        assert!(save_and_evict(&mut member) > 250);
+        assert_eq!(run(&mut member, &[Op::Claim(claim(1))]), Ok(vec![Outcome::KeptApart]));
+        assert_eq!(claimed(&mut member, 1), Ok(behind));
+    }
+}
+
+fn limit(member: &mut Member, limits: QueueLimits) {
+    let policy = Some(Arc::new(QueuePolicy { limits, ..QueuePolicy::default() }));
+    let set = SetPolicy { tenant: "acme", command: "mail", policy, version: None, by: "ann" };
+    run(member, &[Op::SetPolicy(set)]).unwrap();
 }
 
 fn adopted() -> Member {

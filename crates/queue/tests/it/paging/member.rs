@@ -108,7 +108,7 @@ pub(crate) fn encoded(op: &Op<'_>) -> Vec<u8> {
 }
 
 /// Returns a claim from all queues of the tenant `acme`.
-pub(super) fn claim(count: u16) -> Claim<'static> {
+pub(crate) fn claim(count: u16) -> Claim<'static> {
     Claim {
         tenant: "acme",
         worker: "w1",

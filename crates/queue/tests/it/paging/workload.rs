@@ -21,7 +21,7 @@ use queue::{Answer, Op, Outcome, Payload, Policy, Query, State, TaskId, TaskView
 
 use super::member::{claim, encoded};
 use crate::sessions::key as session_key;
-use crate::support::Shard;
+use crate::support::{Shard, suspect};
 
 const WAITING: &[State] = &[State::Ready, State::Delayed];
 const REDRIVABLE: &[State] = &[State::Dead, State::Failed, State::Cancelled];
@@ -57,7 +57,7 @@ pub(super) fn opening() -> Vec<Vec<u8>> {
 
 pub(super) struct Workload {
     rng: SplitMix,
-    tasks: Vec<TaskId>,
+    pub(super) tasks: Vec<TaskId>,
     /// Includes leases that have ended.
     grants: Vec<Grant>,
     batches: Vec<BatchId>,
@@ -66,6 +66,8 @@ pub(super) struct Workload {
     keys: &'static [&'static str],
     /// One in the first number of tasks has an idempotency key, of which there are as many as the second.
     idempotency: (u64, u64),
+    /// One in this number of tasks is created as a suspect.
+    suspect_odds: u64,
 }
 
 impl Workload {
@@ -74,7 +76,17 @@ impl Workload {
         let key_odds = [(12, 12), (12, 1), (1_000, 1), (1, 3), (3, 2)][rng.below(5) as usize];
         let keys = &KEYS[..=rng.below(KEYS.len() as u64) as usize];
         let idempotency = [(5, 3), (2, 12), (2, 200)][rng.below(3) as usize];
-        Workload { idempotency, rng, tasks: Vec::new(), grants: Vec::new(), batches: Vec::new(), key_odds, keys }
+        let suspect_odds = [1_000, 8, 2][rng.below(3) as usize];
+        Workload {
+            idempotency,
+            suspect_odds,
+            rng,
+            tasks: Vec::new(),
+            grants: Vec::new(),
+            batches: Vec::new(),
+            key_odds,
+            keys,
+        }
     }
 
     /// Returns the operations of the next entry. `shard` has all its live tasks in memory.
@@ -153,6 +165,10 @@ impl Workload {
             max_attempts: Some(self.pick(&[1, 1, 2, 4])),
             options: options.stored(),
             ..Create::new(tenant, command, &payload)
+        };
+        let create = match self.rng.one_in(self.suspect_odds) {
+            true => Create { max_attempts: Some(self.pick(&[3, 3, 4])), ..suspect(create) },
+            false => create,
         };
         encoded(&Op::Create(match key {
             Some(key) => create.keyed(key),

@@ -46,6 +46,8 @@ pub struct Model<'a> {
     pub(crate) created: u64,
     /// Expired tasks that claims of the entry have ended.
     pub(crate) expired: u32,
+    /// Suspects that claims of the entry have delayed.
+    pub(crate) delayed_suspects: u32,
     pub(crate) lease: u64,
     pub(crate) schedule: u64,
     /// The schedule stamp of the current entry, which may be earlier than the clock.
@@ -291,6 +293,7 @@ impl<'a> Model<'a> {
             index: 0,
             created: 0,
             expired: 0,
+            delayed_suspects: 0,
             lease: 0,
             schedule: 0,
             stamped: 0,
