@@ -119,5 +119,5 @@ pub(super) fn idempotency_key<'a>(create: &Create<'a>) -> Option<&'a str> {
 
 /// Returns what must be equal in a repeated creation. The model does not rely on the digest in its key.
 pub(super) fn content(create: &Create<'_>) -> Encoded {
-    Encoded::of(&Op::Create(Create { key: create.additional_key().and(create.key), options: None, ..*create }))
+    Encoded::of(&Op::Create(Create { key: None, options: None, ..*create }))
 }

@@ -1,10 +1,10 @@
 //! Producer sessions: the floor of each, and the tasks from it on.
 
 use queue::op::{Create, CreationKey};
-use queue::{Outcome, Rejection};
+use queue::{Op, Outcome, Rejection};
 
-use super::options::content;
 use super::state::{Model, Session};
+use crate::record::Encoded;
 
 /// Maximum number of sessions that an operation removes.
 const FORGOTTEN_MAX: usize = 4_096;
@@ -19,7 +19,7 @@ impl<'a> Model<'a> {
         }
         let (task, request) = session.tasks.get(&key.sequence)?;
         let first = self.task(*task);
-        Some(if content(create) == *request {
+        Some(if request_of(create) == *request {
             Ok(Outcome::Replayed(first))
         } else {
             Err(Rejection::KeyConflict { first })
@@ -36,7 +36,7 @@ impl<'a> Model<'a> {
         session.used = self.index;
         session.ends = session.ends.max(self.lease.saturating_add(self.policy.idempotency_window.0));
         session.floor = session.floor.max(key.floor);
-        session.tasks.insert(key.sequence, (task, content(create)));
+        session.tasks.insert(key.sequence, (task, request_of(create)));
         session.tasks = session.tasks.split_off(&session.floor);
     }
 
@@ -50,4 +50,9 @@ impl<'a> Model<'a> {
         }
         Outcome::Done
     }
+}
+
+/// Returns what must be equal in a repeated creation of a session. That includes a unique key.
+fn request_of(create: &Create<'_>) -> Encoded {
+    Encoded::of(&Op::Create(Create { key: create.additional_key().and(create.key), options: None, ..*create }))
 }
