@@ -9,7 +9,6 @@ mod keys;
 pub(crate) mod member;
 mod workload;
 
-use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use base::{Millis, ScheduleTime};
 use queue::history::entries;
 use queue::op::Create;
 use queue::outcome::OwnedCredential;
-use queue::{Answer, Op, Outcome, Payload, Query, QueueMachine, State, TaskView, codec};
+use queue::{Answer, Op, Outcome, Payload, Query, QueueMachine, State, TaskId, TaskView, codec};
 
 use self::member::{ALLOW_PAGING, Member, START, STEPS_MAX, apply, encoded};
 use self::workload::Workload;
@@ -48,6 +47,7 @@ fn paging_changes_no_outcome_answer_or_row() {
         seen.suspects_in_paced_lanes,
     ];
     assert!(suspects.iter().all(|count| *count >= cases), "too few delayed suspects: {seen:?}");
+    println!("{seen:?}");
 }
 
 /// How often the cases have depended on paging.
@@ -80,6 +80,8 @@ struct Pair<'a> {
     /// A fetch takes one in this number of the steps between entries. A slow one outlasts several saves.
     fetch_odds: u64,
     workload: Workload,
+    /// Tasks that were created with earlier attempts, as most suspects are.
+    imported: Vec<TaskId>,
     rng: SplitMix,
     seen: &'a mut Coverage,
 }
@@ -94,6 +96,7 @@ impl<'a> Pair<'a> {
             due_per_entry: [2, 5, 100][(seed % 3) as usize],
             fetch_odds: 2 + rng.below(5),
             workload: Workload::new(rng.next_u64()),
+            imported: Vec::new(),
             rng,
             seen,
         }
@@ -161,9 +164,10 @@ impl<'a> Pair<'a> {
         self.seen.entries_during_fetches += u64::from(self.paged.is_fetching());
 
         let outcomes = apply(&mut self.plain, operations).into_iter().zip(apply(&mut self.paged.shard, operations));
-        let mut has_kept_apart = false;
         for (op, (mut plain, mut paged)) in decoded.iter().zip(outcomes) {
-            has_kept_apart |= plain == Outcome::KeptApart;
+            if let (Op::Create(Create { options: Some(options), .. }), Outcome::Created(created)) = (op, &plain) {
+                self.imported.extend(options.last_attempt.as_ref().map(|_| created.id));
+            }
             views(&mut plain).into_iter().zip(views(&mut paged)).for_each(|(one, other)| ignore_residence(one, other));
             assert_eq!(plain, paged, "{op:?}");
             self.workload.on_outcome(plain);
@@ -173,7 +177,7 @@ impl<'a> Pair<'a> {
         for key in &self.plain.effects.woken {
             assert_eq!(self.plain.machine.available(*key), self.paged.shard.machine.available(*key));
         }
-        if has_kept_apart && self.paged.usage().paged_tasks > 0 {
+        if decoded.iter().any(|op| matches!(op, Op::Claim(_))) && self.paged.usage().paged_tasks > 0 {
             self.count_delayed_suspects();
         }
     }
@@ -181,7 +185,10 @@ impl<'a> Pair<'a> {
     /// Counts the tasks that the last entry has delayed without a record.
     fn count_delayed_suspects(&mut self) {
         let (Answer::Queues(queues), _) = self.plain.query(&Query::Queues) else { panic!("asked for queues") };
-        for task in BTreeSet::from_iter(&self.workload.tasks).into_iter().filter_map(|id| self.plain.history(*id)) {
+        let tasks = self.imported.iter().filter_map(|id| self.plain.history(*id));
+        let live: Vec<_> = tasks.filter(|task| task.ended_at.is_none()).collect();
+        self.imported = live.iter().map(|task| task.id).collect();
+        for task in live {
             let recorded = || entries(&task).expect("a history can be read").last().and_then(|entry| entry.to);
             if (task.state, task.updated_at) != (State::Delayed, self.plain.stamps.schedule)
                 || recorded() != Some(State::Ready)
@@ -353,7 +360,7 @@ impl<'a> Pair<'a> {
                 // Recent results are not saved, but those here are small.
                 let on_disk = |page: &queue::account::Page| {
                     let items = page.items.iter().filter(|item| item.footprint.disk > 0);
-                    BTreeSet::from_iter(
+                    std::collections::BTreeSet::from_iter(
                         items.map(|item| (item.tenant.clone(), item.kind, item.queue.clone(), item.footprint.disk)),
                     )
                 };

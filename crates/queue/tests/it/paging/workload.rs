@@ -57,7 +57,7 @@ pub(super) fn opening() -> Vec<Vec<u8>> {
 
 pub(super) struct Workload {
     rng: SplitMix,
-    pub(super) tasks: Vec<TaskId>,
+    tasks: Vec<TaskId>,
     /// Includes leases that have ended.
     grants: Vec<Grant>,
     batches: Vec<BatchId>,
