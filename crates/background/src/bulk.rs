@@ -123,7 +123,7 @@ impl BulkSteps {
     /// Runs the next step of an operation. Returns `false` if it failed and must be retried.
     async fn advance(&mut self, shard: ShardId, operation: &Operation) -> bool {
         let key = (shard, operation.id);
-        let plan = match plan_of(operation, self.rate_max) {
+        let mut plan = match plan_of(operation, self.rate_max) {
             Ok(plan) => plan,
             Err(problem) => {
                 // A node with another version accepted the request.
@@ -142,12 +142,13 @@ impl BulkSteps {
                 return true;
             }
         }
-        // Reading steps that are then refused would keep the memory full.
+        // Reading steps that are then refused would keep the server full.
         let returns_tasks = plan.kind == BulkKind::DeadRedrive && !plan.dry_run;
         if returns_tasks && self.shards.admit(&operation.tenant, Demand::ReturnsTasks).is_err() {
             run.due = Instant::now() + AGAIN;
             return true;
         }
+        plan.reason = self.shards.admission().kept_reason(&operation.tenant, &plan.reason).into_owned();
         let (listing, pace) = run.ahead.search(&plan, operation, sharing);
         let share = self.shards.node().memory_budget().map_or(u64::MAX, |budget| budget / STEP_PART);
         let listing = listing.with_bytes_max(share.min(PAGE_BYTES_MAX as u64) as usize);

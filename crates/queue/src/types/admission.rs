@@ -58,7 +58,7 @@ pub enum Demand {
     GrowsPayload,
     /// It stores something without which all accepted tasks can end: a log, a long error, a policy.
     Stores,
-    /// It brings ended tasks back into memory.
+    /// It brings ended tasks back into memory, where they reserve their ends again.
     ReturnsTasks,
     /// It moves admitted tasks from their batch into their queues.
     StartsTasks,
@@ -150,8 +150,8 @@ pub fn admit(demand: Demand, pressure: &Pressure) -> Result<(), Shortage> {
     let shortage = match demand {
         Demand::Nothing | Demand::EndsTask(..=RESERVED_RESULT_BYTES) => None,
         Demand::EndsTask(_) => disk,
-        Demand::GrowsTask(..=RESERVED_RESULT_BYTES) | Demand::ReturnsTasks => memory,
-        Demand::GrowsTask(_) | Demand::Stores => disk.or(memory),
+        Demand::GrowsTask(..=RESERVED_RESULT_BYTES) => memory,
+        Demand::GrowsTask(_) | Demand::Stores | Demand::ReturnsTasks => disk.or(memory),
         Demand::GrowsPayload | Demand::AddsToBatch => disk.or(memory).or(quota),
         Demand::StartsTasks => live_tasks,
         Demand::AddsTasks | Demand::Continues(_) => disk.or(memory).or(live_tasks).or(quota),
@@ -281,7 +281,7 @@ mod tests {
             (Demand::Continues(1), ".....MDTQ"),
             (Demand::GrowsPayload, ".MD.QMD.Q"),
             (Demand::Stores, ".MD..MD.."),
-            (Demand::ReturnsTasks, ".M...M..."),
+            (Demand::ReturnsTasks, ".MD..MD.."),
             (Demand::StartsTasks, "...T...T."),
             (Demand::AddsTasks, ".MDTQMDTQ"),
             (Demand::AddsToBatch, ".MD.QMD.Q"),

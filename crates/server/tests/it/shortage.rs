@@ -318,6 +318,33 @@ async fn an_accepted_batch_ends_on_a_full_disk() {
     server.stop().await;
 }
 
+/// Goal: neither a redrive nor the reason of a cancellation takes the space that accepted tasks have reserved.
+#[tokio::test]
+async fn a_full_disk_takes_no_redrive_and_no_long_reason() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = Running::start(settings_in(directory.path())).await;
+    let mut ids = Vec::new();
+    for _ in 0..2 {
+        ids.push(server.client().create(json!({"command": "mail", "payload": 1})).await);
+    }
+    server.stop().await;
+    let mut full = settings_in(directory.path());
+    full.node.disk_low = Room::Percent(100);
+    let server = Running::start(full).await;
+    let client = server.client();
+    until("the disk is full", async || server.node().lacks_room(), Option::is_some).await;
+    let reason = format!("first{}last", "x".repeat(1_000));
+    client.post(&format!("/tasks/{}/cancel", ids[0]), json!({"reason": reason})).await.expect(200);
+    client.post("/tasks/cancel", json!({"filter": {"command": "mail"}, "reason": reason})).await.expect(202);
+    for id in &ids {
+        let task = until("it is cancelled", async || client.task(id).await, |task| task["state"] == "CANCELLED").await;
+        let error = text(&task, "error");
+        assert!(error.len() <= 128 && error.starts_with("first") && error.ends_with("last"), "{error}");
+        client.post(&format!("/tasks/{id}/redrive"), json!({})).await.problem(507, "no_space");
+    }
+    server.stop().await;
+}
+
 #[tokio::test]
 async fn a_claim_gets_no_more_bytes_than_bodies_may_take() {
     let mut small = settings();

@@ -15,10 +15,9 @@ pub(super) fn remedy(kind: Kind) -> (&'static str, &'static str) {
             "wait for their retention, or run `codeq task cleanup --older-than 0s`, which deletes them with their \
              results, also unread ones",
         ),
-        Kind::DeadLetters => (
-            "dead letters",
-            "redrive them, or run `codeq dlq purge QUEUE`, which deletes them with their payloads and errors",
-        ),
+        Kind::DeadLetters => {
+            ("dead letters", "run `codeq dlq purge QUEUE`, which deletes them with their payloads and errors")
+        }
         Kind::Keys => (
             "idempotency keys and their finished tasks",
             "wait for their window, or run `codeq task cleanup --older-than 0s --keyed`, which deletes all finished \

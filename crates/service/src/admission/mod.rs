@@ -7,6 +7,7 @@
 mod advice;
 mod order;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,7 +17,8 @@ use cluster::{Handle, Overdraft};
 use parking_lot::Mutex;
 use queue::QueueMachine;
 use queue::account::Account;
-use queue::admission::{Demand, Footprint, Level, Pressure, ShardUsage, Shortage, admit};
+use queue::admission::{Demand, Footprint, Level, Pressure, RESERVED_RESULT_BYTES, ShardUsage, Shortage, admit};
+use queue::failure::cut_middle;
 
 use crate::error::{LegacyErrorText, rejected};
 
@@ -190,6 +192,13 @@ impl Admission {
             self.recent_growth.lock()[0] += demand.growth_bytes();
         }
         refusal
+    }
+
+    /// Returns as much of the reason for a cancellation as there is room for. A task has reserved a short one, which its
+    /// record and its history both keep.
+    pub fn kept_reason<'a>(&self, tenant: &str, reason: &'a str) -> Cow<'a, str> {
+        let is_full = self.refusal(tenant, Demand::Stores).is_some();
+        if is_full { cut_middle(reason, RESERVED_RESULT_BYTES / 2) } else { reason.into() }
     }
 
     /// Checks that a tenant may claim tasks. Other shortages refuse no claim, because workers end them.

@@ -53,7 +53,8 @@ impl Tasks {
         let reason = body.reason.as_deref().unwrap_or("");
         checks::error_length("reason", reason, self.settings.policy.error_bytes_max, caller.warnings);
         self.shards.check_running()?;
-        let cancel = operations::cancel(caller.tenant(), id.key, reason, body.force.unwrap_or(false));
+        let reason = self.shards.admission().kept_reason(caller.tenant(), reason);
+        let cancel = operations::cancel(caller.tenant(), id.key, &reason, body.force.unwrap_or(false));
         let (position, outcome) = self.shards.submit(id.shard, &cancel).await?;
         let whole = |task| self.with_payload(position, task, "the task was cancelled, or its worker was asked to stop");
         match outcome {
