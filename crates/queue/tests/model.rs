@@ -79,7 +79,7 @@ const NAMES: [&str; 4] = ["", "a", "b", "c"];
 /// A random step. Numbers select one of the existing tasks, modulo their count.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Creates five tasks whose leases have expired twice.
+    /// Creates five tasks whose leases have expired twice, and claims twice from their queue.
     Suspects {
         command: u8,
         fairness_key: Option<u8>,
@@ -679,7 +679,11 @@ impl World {
                 let options = TaskMetadata { fairness_key, ..TaskMetadata::default() }.stored();
                 let task = Create { options, ..Create::new(TENANTS[0], COMMANDS[usize::from(*command)], b"1") };
                 let create = Op::Create(Create { max_attempts: Some(*max), ..support::suspect(task) });
-                (0..5).try_for_each(|_| self.apply(&create, joined))
+                (0..5).try_for_each(|_| self.apply(&create, joined))?;
+                let commands = vec![*command];
+                let claim =
+                    Step::Claim { tenant: 0, worker: 0, instance: false, commands, order: 2, count: 3, lease: None };
+                (0..2).try_for_each(|_| self.ask(&claim, joined))
             }
             Step::Claim { tenant, worker, instance, commands, order, count, lease } => {
                 let mut names: Vec<&str> = Vec::new();

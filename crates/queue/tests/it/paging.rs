@@ -47,7 +47,6 @@ fn paging_changes_no_outcome_answer_or_row() {
         seen.suspects_in_paced_lanes,
     ];
     assert!(suspects.iter().all(|count| *count >= cases), "too few delayed suspects: {seen:?}");
-    println!("{seen:?}");
 }
 
 /// How often the cases have depended on paging.
