@@ -163,7 +163,7 @@ impl World {
     }
 
     /// Saves a record. H2: equal members have no dispute, and the right state is not outvoted.
-    pub(crate) fn save_record(&mut self, n: usize, shard: ShardId, record: Record) {
+    pub(crate) fn save_record(&mut self, n: usize, shard: ShardId, record: &Record) {
         self.trace(|| format!("n{} saves {record:?} of shard {shard}", n + 1));
         let directory = &mut self.nodes[n].directory;
         let (me, before) = (directory.id, directory.records.insert(shard, record.clone()).unwrap_or_default());

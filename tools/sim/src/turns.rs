@@ -333,7 +333,7 @@ impl World {
             Job::Write(shard, changes) => return Ok(directory.checkpoint(shard).write(&changes)?),
             Job::Drop(..) => return Ok(()),
             Job::Record(shard, record) => {
-                self.save_record(n, shard, record);
+                self.save_record(n, shard, &record);
                 return Ok(());
             }
             Job::Commit(shard, meta) => {

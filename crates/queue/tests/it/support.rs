@@ -269,9 +269,10 @@ pub(crate) fn lease(grant: &Grant) -> LeaseRef<'_> {
 }
 
 /// Returns `task` as a suspect before its last attempt.
-pub(crate) fn suspect(task: Create<'_>) -> Create<'_> {
+pub(crate) fn suspect(mut task: Create<'_>) -> Create<'_> {
     let last = LastAttempt { number: 2, error: "LEASE_EXPIRED".into(), ..LastAttempt::default() };
     let options = task.options.as_deref().cloned().unwrap_or_default();
-    let options = TaskMetadata { last_attempt: Some(Box::new(last)), ..options }.stored();
-    Create { max_attempts: Some(3), options, ..task }
+    task.options = TaskMetadata { last_attempt: Some(Box::new(last)), ..options }.stored();
+    task.max_attempts = Some(3);
+    task
 }

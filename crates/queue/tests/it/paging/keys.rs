@@ -169,7 +169,7 @@ fn a_claim_passes_suspects_on_disk() {
 fn limit(member: &mut Member, limits: QueueLimits) {
     let policy = Some(Arc::new(QueuePolicy { limits, ..QueuePolicy::default() }));
     let set = SetPolicy { tenant: "acme", command: "mail", policy, version: None, by: "ann" };
-    run(member, &[Op::SetPolicy(set)]).unwrap();
+    run(member, &[Op::SetPolicy(set)]).expect("the rows are intact");
 }
 
 fn adopted() -> Member {
