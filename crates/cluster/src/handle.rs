@@ -191,6 +191,18 @@ impl<S: StateMachine> Handle<S> {
         self.lacks_room().map(|_| self.state.disk_overdraft())
     }
 
+    /// The disk space that the work which this node admits may take before the disks reach their limit, in bytes.
+    #[doc(hidden)]
+    pub fn disk_headroom(&self) -> u64 {
+        self.state.disk_headroom()
+    }
+
+    /// The size of the [margin](Overdraft) of this node's disk, in bytes.
+    #[doc(hidden)]
+    pub fn disk_margin(&self) -> u64 {
+        self.state.health.disk_overdraft().margin
+    }
+
     /// How far the memory has passed its limit, while [`Handle::lacks_memory`] names a member.
     #[doc(hidden)]
     pub fn memory_overdraft(&self) -> Option<Overdraft> {

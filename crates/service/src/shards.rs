@@ -229,13 +229,17 @@ impl Shards {
         shard: ShardId,
         operations: &Operations,
     ) -> Option<impl Future<Output = Vec<ApiResult<()>>> + use<>> {
-        let scarcity = self.admission.scarcity()?;
+        let known = self.admission.scarcity();
+        let is_surge = known.is_none();
+        let scarcity = known.or_else(|| self.admission.surge(operations))?;
         let (mut refusals, mut doubtful) = (Vec::new(), Vec::new());
         let mut last: Option<(&str, Refusal, Box<Problem>)> = None;
         for bytes in operations.iter() {
             let op = codec::decode(bytes).ok();
             let tenant = codec::tenant(bytes).unwrap_or_default();
-            let refusal = op.as_ref().and_then(|op| self.admission.take(&scarcity, tenant, op.demand()));
+            let demand = op.as_ref().map(Op::demand);
+            let demand = demand.filter(|demand| !is_surge || !self.admission.fits_surge(bytes, *demand));
+            let refusal = demand.and_then(|demand| self.admission.take(&scarcity, tenant, demand));
             // Other files can have taken the space that a task has reserved.
             let is_lost = |op: &Op<'_>| matches!(op, Op::EndAttempt { .. }) && self.node.is_disk_exhausted();
             let can_repeat = refusal.is_some() && op.is_some_and(|op| op.can_repeat() && !is_lost(&op));

@@ -8,7 +8,6 @@ use std::path::Path;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::StorageError;
-use crate::aside::discard;
 
 /// Space of the disk that holds a directory, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -103,8 +102,12 @@ pub fn release(directory: &Path) -> Result<(), StorageError> {
 
 /// Frees the whole reserve, if a start would lack space otherwise.
 pub(crate) fn release_for_start(directory: &Path) -> Result<(), StorageError> {
-    let is_full = space(directory).is_ok_and(|space| space.free < START_BYTES);
-    if is_full { discard(&directory.join(RESERVE)) } else { Ok(()) }
+    let path = directory.join(RESERVE);
+    if path.exists() && space(directory).is_ok_and(|space| space.free < START_BYTES) {
+        std::fs::remove_file(&path)
+            .map_err(|cause| StorageError::failed("remove", &path.display().to_string(), cause))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use storage::wal::ExtentFile;
 
 use crate::checkpoint::SimCheckpoint;
 use crate::disk::SimDisk;
-use crate::disputes::Wrong;
+use crate::wrong_states::Wrong;
 
 /// The log of one shard on one node, as the simulator has seen it written.
 #[derive(Clone, Default)]

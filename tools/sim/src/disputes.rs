@@ -15,6 +15,7 @@ use storage::checkpoint::Checkpoint;
 
 use crate::disk::Survival;
 use crate::world::World;
+use crate::wrong_states::{Cause, Wrong};
 
 /// Time after which the operator trusts an intact member, µs. After twice as long, any member will do.
 const OPERATOR_AFTER: u64 = 20_000_000;
@@ -24,37 +25,6 @@ const AGREEMENT_MAX: u64 = 180_000_000;
 
 /// The verification of a party's rows ends in one of this number of ticks.
 const VERIFIED_ONE_IN: u64 = 20;
-
-/// Why a state is wrong.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
-    /// A fault of the program, or a copy of a wrong state. Only a comparison shows it.
-    Hidden,
-    /// A row has vanished. A verification finds that, and so does a snapshot.
-    LostRow,
-    /// The node has found that a row has vanished.
-    Found,
-}
-
-/// A wrong state of a shard in a data directory.
-pub(crate) struct Wrong {
-    cause: Cause,
-    /// An intact voter with which the node has saved a dispute.
-    opponent: Option<u64>,
-}
-
-/// What the simulator knows about wrong states.
-#[derive(Default)]
-pub(crate) struct Divergences {
-    /// The members that have ever had one, with its shard.
-    members: BTreeSet<(ShardId, u64)>,
-    /// The digests of the snapshots that they have sent.
-    snapshots: BTreeSet<(ShardId, Option<u64>)>,
-    /// The shards in which a wrong state may prevail: no voter was intact, or the operator has trusted it.
-    overrun: BTreeSet<ShardId>,
-    /// Since when some member has had a dispute.
-    disputed_since: Option<u64>,
-}
 
 impl World {
     /// Plans the next wrong state. Often another node fails with it, because a majority would decide at once.

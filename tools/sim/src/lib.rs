@@ -51,3 +51,4 @@ mod turns;
 mod upgrade;
 mod values;
 mod world;
+mod wrong_states;

@@ -19,12 +19,12 @@ use crate::address::AddressSettings;
 use crate::clients::state::Clients;
 use crate::clock::Clock;
 use crate::directory::Directory;
-use crate::disputes::Divergences;
 use crate::link::Link;
 use crate::observed::Observations;
 use crate::options::Options;
 use crate::process::{Control, Node, Process, Replica};
 use crate::request::Request;
+use crate::wrong_states::Divergences;
 
 /// A run with more events hangs.
 const EVENTS_MAX: u64 = 30_000_000;

@@ -128,6 +128,7 @@ const SLEEPS_IN_TESTS: Ban = Ban {
     code: Code::Tests,
     except: &[
         ("crates/cli/tests/it/damage.rs", "no event shows that a leader continues to withhold a snapshot"),
+        ("crates/cli/tests/it/disputes.rs", "no event shows that a dispute remains undecided"),
         ("crates/client/src/race.rs", "the attempts of its test end before and after a head start"),
         ("crates/*/bad_input.rs", "the test needs a client that sends its bytes slowly"),
         ("crates/cluster/tests/it/time.rs", "its thread advances the manual clock no faster than real time"),

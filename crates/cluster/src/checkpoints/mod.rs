@@ -1,7 +1,7 @@
 //! The checkpoints of a running node. Separate threads write, read and verify them, so that the loop waits for no disk.
 //!
-//! - Writing: `writer` performs the loop's jobs, each checkpoint in a `transaction`, and `reclaiming` returns free pages
-//!   between them. `on_demand` asks for a checkpoint at once.
+//! - Writing: `writer` performs the loop's jobs, each checkpoint in a `transaction`, and `reclaiming` returns free
+//!   pages between them. `on_demand` asks for a checkpoint at once.
 //! - Reading: `reads` has the methods of the handle. They use the threads in `rows` and `scans`, each with its own
 //!   `readers`. The threads in `fetches` read for the state machines.
 //! - Verifying: `scrub` reads all rows in the background. Every thread records what it finds in `damage`.

@@ -30,7 +30,7 @@ impl<S: StateMachine> Driver<S> {
         let checkpoint_bytes = self.state.health.measured.lock().checkpoint_bytes.unwrap_or_default();
         let condition = Condition {
             present: self.state.present(),
-            is_low_on_space: self.state.health.alarms.is_raised(AlarmKind::SpaceLow),
+            is_low_on_space: self.state.health.lacks_space_for_others(),
             is_full: self.state.health.alarms.is_raised(AlarmKind::SpaceCritical),
             is_low_on_memory: self.state.health.alarms.is_raised(AlarmKind::MemoryLow),
             is_short_of_memory: self.state.health.is_short_of_memory.load(Ordering::Relaxed),

@@ -81,6 +81,19 @@ impl HealthState {
         self.reserved_disk.load(Ordering::Relaxed) + self.expected_disk.load(Ordering::Relaxed)
     }
 
+    /// Returns the unreserved space above the limit of `space-low`, if there is such a limit, in bytes.
+    pub(super) fn disk_above_limit(&self) -> Option<u64> {
+        let (space, low) = (*self.space.lock(), self.low_bytes.load(Ordering::Relaxed));
+        (low > 0).then(|| self.unreserved(space).free.saturating_sub(low))
+    }
+
+    /// Returns whether the entries that a leader keeps on disk for another member must go. They return their space
+    /// when that member has caught up, so they may use the reserves, and while new work is refused also the margin.
+    pub(crate) fn lacks_space_for_others(&self) -> bool {
+        let (space, low) = (*self.space.lock(), self.low_bytes.load(Ordering::Relaxed));
+        space.free < if self.lacks_room.load(Ordering::Relaxed) { self.floor(space.total) } else { low }
+    }
+
     pub(crate) fn disk_overdraft(&self) -> Overdraft {
         let (space, low) = (*self.space.lock(), self.low_bytes.load(Ordering::Relaxed));
         let floor = self.floor(space.total);
@@ -210,7 +223,7 @@ pub(super) fn check_disk<S: StateMachine>(
         let free = format!("{} MiB free in {}, below the limit of {wanted} MiB", found.free >> 20, directory.display());
         match kind {
             AlarmKind::SpaceCritical if is_full => format!(
-                "the disk of {} is full, and this member waits with its writes; delete other files, or enlarge the disk",
+                "the disk of {} is full, so this member waits with its writes; delete other files, or enlarge the disk",
                 directory.display()
             ),
             AlarmKind::SpaceCritical if steps_back(state) => format!("{free}; this member accepts no new log entries"),

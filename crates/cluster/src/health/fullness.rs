@@ -2,6 +2,8 @@
 
 use base::machine::StateMachine;
 
+use crate::health::alarms::AlarmKind;
+use crate::health::disk::who_lacks_room;
 use crate::health::overdraft::{Overdraft, Overdrafts};
 use crate::state::State;
 
@@ -15,6 +17,18 @@ impl<S: StateMachine> State<S> {
     pub(crate) fn memory_overdraft(&self, lacking: u64) -> Overdraft {
         let reported = self.health.reports.lock().get(&lacking).map(|(_, report)| report.overdrafts.memory);
         self.health.memory_overdraft().deeper(reported)
+    }
+
+    /// Returns this node's share of the space above the limit of the disks. Its own disk stands for all, because
+    /// reports are too old for a flood. It does not count if a majority has far more space, or if it alone is low.
+    pub(crate) fn disk_headroom(&self) -> u64 {
+        let is_low_alone = self.health.alarms.is_raised(AlarmKind::SpaceLow) && who_lacks_room(self).is_none();
+        let (own, members) = (self.health.space.lock().free, self.membership.members());
+        let reports = self.health.reports.lock();
+        let has_more = |id: u64| reports.get(&id).is_some_and(|(_, report)| report.free_bytes / 2 > own);
+        let counts = !is_low_alone && !members.configuration.is_majority(has_more);
+        let share = |bytes| bytes / members.configuration.members().len().max(1) as u64;
+        self.health.disk_above_limit().filter(|_| counts).map_or(u64::MAX, share)
     }
 
     /// Returns the overdraft within which a majority of the disks is, or this node's if that is deeper.

@@ -25,7 +25,7 @@ const FIRST_ATTEMPT: u32 = 3;
 /// Maximum number of suspects of a holder, by the number of attempts that one of them has after the current one.
 const GROUP_MAX: [usize; 4] = [1, 5, 25, 125];
 
-/// The delay of a suspect is random, so that suspects return one by one. This is its maximum in a queue with few retries.
+/// The delay of a suspect is random, so that suspects return one by one. This is its usual maximum.
 const DELAY_MAX: Millis = Millis(10_000);
 
 /// The maximum is at least this long for each task of the queue that waits for a retry. So about 200 suspects return

@@ -35,7 +35,7 @@ pub const TASK_BYTES: u64 = 160;
 /// in its queue.
 pub(crate) const START_COPIES: u64 = 3;
 
-/// The most that a row leaves unused in the pages of a checkpoint, in bytes: a row of over half a page has one to itself.
+/// The most that a row leaves unused in the pages of a checkpoint, in bytes. A row of over half a page takes one.
 const UNUSED_BYTES_MAX: u64 = 2_100;
 
 /// Returns the most disk space that a number of rows leave unused in their pages, if their texts have `bytes` in total.

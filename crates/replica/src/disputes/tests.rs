@@ -1,3 +1,5 @@
+//! What a member decides from the testimonies of the others.
+
 use super::*;
 
 const AT: Index = Index(5);

@@ -5,6 +5,7 @@
 //! that lacks memory, and a leader of any release can be asked.
 
 mod advice;
+mod headroom;
 mod order;
 
 use std::borrow::Cow;
@@ -13,13 +14,14 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use api::{ApiResult, Code, Problem};
-use cluster::{Handle, Overdraft};
+use cluster::{Handle, Operations, Overdraft};
 use parking_lot::Mutex;
 use queue::QueueMachine;
 use queue::account::Account;
 use queue::admission::{Demand, Footprint, Level, Pressure, RESERVED_RESULT_BYTES, ShardUsage, Shortage, admit};
 use queue::failure::cut_middle;
 
+use crate::admission::headroom::Headroom;
 use crate::error::{LegacyErrorText, rejected};
 
 /// The data of the tenants explain a shortage if they take at least 1/`EXPLAINING_PART` of what is used.
@@ -37,6 +39,9 @@ const DRAIN_BYTES_PER_TASK: u64 = 512;
 const DRAIN_PART: u64 = 6;
 const DRAIN_BYTES_MAX: u64 = 64 << 20;
 
+/// A surge of new work may take 1/`SURGE_PART` of the margin of the disks, and is refused as if it had.
+const SURGE_PART: u64 = 4;
+
 /// While memory is full, a tenant gets no further leases if those that it has keep 1/`LEASES_PART` of the budget.
 const LEASES_PART: u64 = 32;
 
@@ -48,6 +53,7 @@ pub struct Admission {
     /// The growth that this node has admitted to full disks since the last reading of the usage, and before it.
     recent_growth: Arc<Mutex<[u64; 2]>>,
     drain_bytes: Arc<AtomicU64>,
+    headroom: Arc<Headroom>,
 }
 
 /// The last account, with its sum and with the maximum of any tenant.
@@ -112,7 +118,8 @@ impl Scarcity {
 
 impl Admission {
     pub(crate) fn new(node: Handle<QueueMachine>) -> Admission {
-        Admission { node, shares: Arc::default(), recent_growth: Arc::default(), drain_bytes: Arc::default() }
+        let (shares, recent_growth, drain_bytes, headroom) = Default::default();
+        Admission { node, shares, recent_growth, drain_bytes, headroom }
     }
 
     /// Makes the node reserve what the tasks of its shards will need.
@@ -124,6 +131,7 @@ impl Admission {
         self.node.reserve(memory + self.drain_bytes(), disk);
         self.node.set_unsaved_bytes(usage.iter().map(|shard| shard.unsaved_bytes).sum());
         self.node.expect_disk_use(usage.iter().map(|shard| shard.expected_bytes).sum());
+        self.headroom.set(self.node.disk_headroom());
         let mut growth = self.recent_growth.lock();
         *growth = [0, growth[0]];
     }
@@ -149,7 +157,27 @@ impl Admission {
     /// Returns what is scarce, if anything is.
     pub fn scarcity(&self) -> Option<Scarcity> {
         let (memory, disk) = (self.node.memory_overdraft(), self.node.disk_overdraft());
-        memory.or(disk)?;
+        memory.or(disk).map(|_| self.scarcity_of(memory, disk))
+    }
+
+    /// Counts operations while nothing is scarce. If they do not fit above the limit of the disks, it counts none, and
+    /// returns the scarcity that they would cause. Each then needs [`Admission::fits_surge`], or is judged by that.
+    pub(crate) fn surge(&self, operations: &Operations) -> Option<Scarcity> {
+        (!self.headroom.spend(operations.len(), operations.size(), 0)).then(|| self.scarcity_of_surge())
+    }
+
+    /// Counts an operation of a surge. Returns whether it is admitted for any tenant.
+    pub(crate) fn fits_surge(&self, operation: &[u8], demand: Demand) -> bool {
+        // The operation that passes the limit raises the alarm. Growth has the margin.
+        demand.growth_bytes() > 0 || self.headroom.spend(1, operation.len(), self.node.disk_margin() / SURGE_PART)
+    }
+
+    fn scarcity_of_surge(&self) -> Scarcity {
+        let margin = self.node.disk_margin();
+        self.scarcity_of(None, Some(Overdraft { used: margin / SURGE_PART, margin, unsaved: 0 }))
+    }
+
+    fn scarcity_of(&self, memory: Option<Overdraft>, disk: Option<Overdraft>) -> Scarcity {
         let shares = self.shares.lock().clone();
         let scarce = |overdraft, bytes: fn(Footprint) -> u64, used: u64, stored: u64| {
             let explains = |bytes: &u64| *bytes > used / EXPLAINING_PART;
@@ -161,7 +189,7 @@ impl Admission {
         let memory = memory.map(|overdraft| scarce(overdraft, |of| of.memory, memory_used, 0));
         let disk =
             disk.map(|overdraft| scarce(overdraft, |of| of.disk, self.disk_used(), self.node.checkpoint_bytes()));
-        Some(Scarcity { memory, disk, shares })
+        Scarcity { memory, disk, shares }
     }
 
     fn disk_used(&self) -> u64 {
@@ -194,8 +222,8 @@ impl Admission {
         refusal
     }
 
-    /// Returns as much of the reason for a cancellation as there is room for. A task has reserved a short one, which its
-    /// record and its history both keep.
+    /// Returns as much of the reason for a cancellation as there is room for. A task has reserved a short one, which
+    /// its record and its history both keep.
     pub fn kept_reason<'a>(&self, tenant: &str, reason: &'a str) -> Cow<'a, str> {
         let is_full = self.refusal(tenant, Demand::Stores).is_some();
         if is_full { cut_middle(reason, RESERVED_RESULT_BYTES / 2) } else { reason.into() }
@@ -227,7 +255,8 @@ impl Admission {
     /// Returns the problem for the client.
     pub(crate) fn problem(&self, tenant: &str, Refusal { demand, shortage }: Refusal) -> Box<Problem> {
         let of_data = |resource: fn(&Scarcity) -> Option<Scarce>| {
-            self.scarcity().and_then(|scarcity| scarcity.advice(resource(&scarcity), tenant))
+            let scarcity = self.scarcity().unwrap_or_else(|| self.scarcity_of_surge());
+            scarcity.advice(resource(&scarcity), tenant)
         };
         let (advice, retry_after) = match shortage {
             Shortage::Limit(rejection) => return rejected(&rejection, LegacyErrorText::Tasks, None),

@@ -82,7 +82,7 @@ impl TaskStore {
         self.paging.bytes_max / if self.is_conserving { CONSERVING_PART } else { 1 }
     }
 
-    /// Counts a leased task among those that a sweep or a start has seen. Returns whether it is one too many for memory.
+    /// Counts a leased task among those that a sweep or a start has seen. Returns whether it exceeds the limit.
     pub(in crate::task) fn is_surplus_lease(&self, task: &Task, seen_bytes: &mut u64, bytes_max: u64) -> bool {
         *seen_bytes += weight(task);
         // Under the earlier rules, the due phase takes leases that the entry was not prepared for.
