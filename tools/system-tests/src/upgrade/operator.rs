@@ -155,32 +155,44 @@ impl<'a> Operator<'a> {
     /// Checks that all nodes have the same rows, which include the digests and the edition. They must run one
     /// version and have no load.
     pub(super) fn check_replicas(&self) -> Result<()> {
-        let dump = |place: usize| {
-            let mut command = Command::new(self.cluster.program(place));
-            printed(command.args(["debug", "db", "dump", "--data-dir"]).arg(self.cluster.data(place)))
-        };
-        let positions = |dump: &str| -> Vec<String> {
-            dump.lines().filter(|line| line.starts_with("-- applied index")).map(str::to_owned).collect()
-        };
-        // A timer can add an entry between the checkpoints of two nodes.
+        let rows = (0..SHARDS.parse()?).map(|shard| self.check_shard(shard)).sum::<Result<usize>>()?;
+        println!("the replicas agree in {rows} rows");
+        Ok(())
+    }
+
+    /// Compares one shard, and returns the number of its rows.
+    fn check_shard(&self, shard: u16) -> Result<usize> {
+        let position = |dump: &str| dump.lines().find(|line| line.starts_with("-- applied index")).map(str::to_owned);
+        // A shard with timers gets an entry every few seconds, also between the checkpoints of two nodes.
         let dumps = eventually(PATIENCE, || {
             self.cluster.command(0, &["snapshot", "trigger"])?;
-            let dumps = (0..NODES).map(dump).collect::<Result<Vec<String>>>()?;
-            let first = positions(&dumps[0]);
-            let are_level = !first.is_empty() && dumps.iter().all(|dump| positions(dump) == first);
-            ensure!(are_level, "the checkpoints of the nodes are at different entries");
-            let shards = dumps[0].lines().filter(|line| line.starts_with("INSERT INTO shard "));
-            let adopted = shards.filter(|row| row.ends_with(&format!(",{EDITION});"))).count();
+            let dumps = self.dump_at_once(shard)?;
+            let first = position(&dumps[0]);
+            let are_level = first.is_some() && dumps.iter().all(|dump| position(dump) == first);
+            ensure!(are_level, "the checkpoints of shard {shard} are at different entries");
+            let adopts = |row: &str| row.starts_with("INSERT INTO shard ") && row.ends_with(&format!(",{EDITION});"));
             let is_upgraded = self.versions[0] == Version::New;
-            ensure!(!is_upgraded || adopted == first.len(), "only {adopted} shards have adopted edition {EDITION}");
+            ensure!(!is_upgraded || dumps[0].lines().any(adopts), "shard {shard} has not adopted edition {EDITION}");
             Ok(dumps)
         })?;
         for (name, dump) in NAMES.iter().zip(&dumps) {
             let difference = dumps[0].lines().zip(dump.lines()).find(|(first, other)| first != other);
             ensure!(*dump == dumps[0], "the rows of {} and {name} differ: {difference:?}", NAMES[0]);
         }
-        println!("the replicas agree in {} rows", dumps[0].lines().filter(|line| line.starts_with("INSERT")).count());
-        Ok(())
+        Ok(dumps[0].lines().filter(|line| line.starts_with("INSERT")).count())
+    }
+
+    /// Dumps a shard on all nodes, before their next checkpoints.
+    fn dump_at_once(&self, shard: u16) -> Result<Vec<String>> {
+        std::thread::scope(|scope| {
+            let dumps: [_; NODES] = std::array::from_fn(|place| {
+                let mut command = Command::new(self.cluster.program(place));
+                command.args(["debug", "db", "dump", "--shard", &shard.to_string(), "--data-dir"]);
+                command.arg(self.cluster.data(place));
+                scope.spawn(move || printed(&mut command))
+            });
+            dumps.into_iter().map(|dump| dump.join().expect("a dump does not panic")).collect()
+        })
     }
 
     /// Checks that no node has ever differed from the others, has been rebuilt, or has failed to decode a message.
