@@ -52,7 +52,7 @@ pub struct State {
     pub writes_left: Option<u64>,
     /// Files cannot be created and cannot grow.
     pub is_full: bool,
-    /// A write or a sync of the current process has failed.
+    /// A write or a sync of the current process has failed. A lack of space does not count: the log tries again.
     pub has_failed: bool,
     /// Number of requested syncs.
     pub syncs: u64,
@@ -210,7 +210,7 @@ impl State {
 
     /// Returns this error of the operating system if an operation fails.
     fn fail_if(&mut self, fails: bool, error: i32) -> io::Result<()> {
-        self.has_failed |= fails;
+        self.has_failed |= fails && error != ENOSPC;
         if fails { Err(io::Error::from_raw_os_error(error)) } else { Ok(()) }
     }
 }
