@@ -127,7 +127,6 @@ const SLEEPS_IN_TESTS: Ban = Ban {
     within: |_| true,
     code: Code::Tests,
     except: &[
-        ("crates/cli/tests/it/damage.rs", "no event shows that a leader continues to withhold a snapshot"),
         ("crates/cli/tests/it/disputes.rs", "no event shows that a dispute remains undecided"),
         ("crates/client/src/race.rs", "the attempts of its test end before and after a head start"),
         ("crates/*/bad_input.rs", "the test needs a client that sends its bytes slowly"),
