@@ -13,17 +13,27 @@ use storage::checkpoint::{BUSY_MAX, Checkpoint, RowReader};
 /// Threads that read checkpoints: for fetches, for single rows, for short scans and for long scans.
 pub(crate) const READERS: usize = 4;
 
-/// Time without a request after which a thread frees the caches of its readers.
-const IDLE_AFTER: Duration = Duration::from_secs(10);
+/// Time without a request after which a thread frees the caches of its readers if memory is scarce, and the number of
+/// such pauses after which it frees them, and the filters, in any case.
+const PAUSE: Duration = Duration::from_millis(50);
+const PAUSES_MAX: u32 = 200;
 
 /// Waits for the next request to the thread with these readers. Returns `None` when the thread must end.
 pub(super) fn next_request<'a, T>(
     requests: &Receiver<T>,
     readers: impl Iterator<Item = &'a mut Box<dyn RowReader>>,
 ) -> Option<T> {
-    requests.recv_timeout(IDLE_AFTER).ok().or_else(|| {
-        readers.for_each(|reader| reader.release_memory());
-        requests.recv().ok()
+    let wait = || requests.recv_timeout(PAUSE).ok();
+    wait().or_else(|| {
+        let mut readers: Vec<_> = readers.collect();
+        let pause = |_| {
+            readers.iter_mut().for_each(|reader| reader.release_scarce_memory());
+            wait()
+        };
+        (1..PAUSES_MAX).find_map(pause).or_else(|| {
+            readers.iter_mut().for_each(|reader| reader.release_memory());
+            requests.recv().ok()
+        })
     })
 }
 

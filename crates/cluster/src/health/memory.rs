@@ -13,6 +13,9 @@ use crate::health::report::{Report, is_late};
 use crate::health::state::HealthState;
 use crate::state::State;
 
+/// Share of the budget above which idle readers of checkpoints free their caches, in percent.
+const SCARCE_PERCENT: u64 = 40;
+
 /// Share of the budget above which the node raises `memory-low`, in percent.
 const LOW_PERCENT: u64 = 60;
 
@@ -61,6 +64,7 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     };
     let reserved = state.health.reserved_memory.load(Ordering::Relaxed);
     let needed = Memory { used: memory.used + reserved, ..memory };
+    storage::checkpoint::set_memory_is_scarce(needed.exceeds(SCARCE_PERCENT, false));
     let mut has_changed = false;
     for (alarm, percent, effect) in [
         (AlarmKind::MemoryLow, LOW_PERCENT, format!("new tasks are refused above {CRITICAL_PERCENT} %")),

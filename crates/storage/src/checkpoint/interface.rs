@@ -165,6 +165,9 @@ pub trait RowReader: RowView<Error = StorageError> + Send {
     /// Frees the reader's caches, between two reads. Otherwise they keep deleted tables until the next read.
     fn release_memory(&mut self) {}
 
+    /// Frees the caches that are quick to fill again, if [memory is scarce](crate::checkpoint::set_memory_is_scarce).
+    fn release_scarce_memory(&mut self) {}
+
     /// Returns the row with this key, and its slice. In a sliced table, the search begins with the newest slice.
     ///
     /// # Errors

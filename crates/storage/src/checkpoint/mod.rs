@@ -18,5 +18,5 @@ pub use meta::{Counted, Meta};
 pub use snapshot::{Incoming, Outgoing, Pinned, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged};
 pub use sqlite::{
     CheckpointFile, DroppedRow, PAGE_CACHE_BYTES_MAX, SqliteCheckpoint, drop_damaged_rows, limit_filters,
-    limit_page_caches, miscounted_tables, verify_file,
+    limit_page_caches, miscounted_tables, set_memory_is_scarce, verify_file,
 };

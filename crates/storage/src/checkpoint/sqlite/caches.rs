@@ -1,7 +1,7 @@
 //! The sizes of page caches and filters. Each connection has its own cache: SQLite's limit for the whole process would
 //! need its memory statistics, which take a lock for every allocation.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rusqlite::Connection;
 
@@ -15,6 +15,7 @@ const STATEMENT_BYTES: u64 = 16 << 10;
 
 static PAGE_CACHE_BYTES: AtomicU64 = AtomicU64::new(PAGE_CACHE_BYTES_MAX);
 static FILTER_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
+static IS_MEMORY_SCARCE: AtomicBool = AtomicBool::new(false);
 
 /// Limits the caches of each checkpoint that this process opens from now on to `bytes`.
 pub fn limit_page_caches(bytes: u64) {
@@ -25,6 +26,16 @@ pub fn limit_page_caches(bytes: u64) {
 /// checkpoint that this process opens from now on.
 pub fn limit_filters(bytes: u64) {
     FILTER_BYTES.store(bytes, Ordering::Relaxed);
+}
+
+/// Sets whether the process is short of memory. Each connection parses the schema, which takes about 14 KB for each
+/// slice and has no limit, so readers then keep it only while they work.
+pub fn set_memory_is_scarce(is_scarce: bool) {
+    IS_MEMORY_SCARCE.store(is_scarce, Ordering::Relaxed);
+}
+
+pub(super) fn is_memory_scarce() -> bool {
+    IS_MEMORY_SCARCE.load(Ordering::Relaxed)
 }
 
 pub(super) fn filter_bytes() -> u64 {

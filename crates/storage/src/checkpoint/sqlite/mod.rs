@@ -59,7 +59,7 @@ mod write;
 mod writer;
 mod yielding;
 
-pub use caches::{PAGE_CACHE_BYTES_MAX, limit_filters, limit_page_caches};
+pub use caches::{PAGE_CACHE_BYTES_MAX, limit_filters, limit_page_caches, set_memory_is_scarce};
 pub use look::CheckpointFile;
 pub use salvage::{DroppedRow, drop_damaged_rows};
 pub use state::SqliteCheckpoint;

@@ -65,6 +65,12 @@ impl RowReader for SqliteReader {
         self.filters = Filters::default();
     }
 
+    fn release_scarce_memory(&mut self) {
+        if caches::is_memory_scarce() {
+            caches::release(&self.connection);
+        }
+    }
+
     fn begin(&mut self) -> Result<Option<Meta>, StorageError> {
         let path = self.path.clone();
         let failed = error(&path, "read");
