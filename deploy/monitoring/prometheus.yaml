@@ -4,5 +4,7 @@ global:
 rule_files: [/etc/prometheus/alerts.yaml]
 scrape_configs:
   - job_name: codeq
+    # The public token of that file. In production, use credentials_file with metrics.token of `codeq credentials create`.
+    authorization: {credentials: dev-token}
     static_configs:
       - targets: ["node-a:8080", "node-b:8080", "node-c:8080"]

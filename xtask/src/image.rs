@@ -180,8 +180,13 @@ fn check() -> Result<()> {
     ensure!(!unknown.contains("refused"), "the image resolves an unknown name: {unknown}");
     println!("in the image: names are resolved");
 
-    let volume = ["--volume", "/var/lib/codeq"];
-    let container = Container::create(&[&alone[..], &volume, &[image]].concat())?;
+    let refused = run(&[], &["serve"])?;
+    let said = String::from_utf8_lossy(&refused.stderr);
+    ensure!(said.contains("no credentials are configured"), "the image does not ask for credentials: {said}");
+    println!("in the image: the server does not start without credentials");
+
+    let demonstration = ["--volume", "/var/lib/codeq", "--env", "CODEQ_INSECURE=true"];
+    let container = Container::create(&[&alone[..], &demonstration, &[image]].concat())?;
     let authorities = container.file(AUTHORITIES[0])?.matches("BEGIN CERTIFICATE").count();
     ensure!(authorities > 0, "the image has no CA certificates");
     println!("in the image: {authorities} CA certificates");

@@ -20,6 +20,8 @@ x-node: &node
       aliases: [codeq]
 
 x-environment: &environment
+  # A demonstration: no tokens and no cluster secret. In production, use an env_file from `codeq credentials create --format env`.
+  CODEQ_INSECURE: "true"
   CODEQ_HTTP_DIALECT: native
   CODEQ_BOOTSTRAP_EXPECT: "3"
   CODEQ_JOIN: codeq
@@ -31,7 +33,7 @@ services:
     environment:
       <<: *environment
       CODEQ_PUBLIC_URL: http://localhost:8280
-    ports: ["8280:8080"]
+    ports: ["127.0.0.1:8280:8080"]
     volumes: ["node-a-data:/var/lib/codeq"]
   node-b:
     <<: *node
@@ -39,7 +41,7 @@ services:
     environment:
       <<: *environment
       CODEQ_PUBLIC_URL: http://localhost:8281
-    ports: ["8281:8080"]
+    ports: ["127.0.0.1:8281:8080"]
     volumes: ["node-b-data:/var/lib/codeq"]
   node-c:
     <<: *node
@@ -47,7 +49,7 @@ services:
     environment:
       <<: *environment
       CODEQ_PUBLIC_URL: http://localhost:8282
-    ports: ["8282:8080"]
+    ports: ["127.0.0.1:8282:8080"]
     volumes: ["node-c-data:/var/lib/codeq"]
 
 networks:

@@ -17,38 +17,41 @@ x-node: &node
   stop_grace_period: 15s
   networks: [grow]
 
+x-environment: &environment
+  # A demonstration: no tokens and no cluster secret. In production, use an env_file from `codeq credentials create --format env`.
+  CODEQ_INSECURE: "true"
+  CODEQ_HTTP_DIALECT: native
+  CODEQ_RAFT_ADDR: :7000
+
 services:
   node-a:
     <<: *node
     hostname: node-a
     environment:
-      CODEQ_HTTP_DIALECT: native
+      <<: *environment
       CODEQ_BOOTSTRAP: "true"
-      CODEQ_RAFT_ADDR: :7000
       CODEQ_PUBLIC_URL: http://localhost:8380
-    ports: ["8380:8080"]
+    ports: ["127.0.0.1:8380:8080"]
     volumes: ["node-a-data:/var/lib/codeq"]
   node-b:
     <<: *node
     profiles: [more]
     hostname: node-b
     environment:
-      CODEQ_HTTP_DIALECT: native
+      <<: *environment
       CODEQ_JOIN: node-a
-      CODEQ_RAFT_ADDR: :7000
       CODEQ_PUBLIC_URL: http://localhost:8381
-    ports: ["8381:8080"]
+    ports: ["127.0.0.1:8381:8080"]
     volumes: ["node-b-data:/var/lib/codeq"]
   node-c:
     <<: *node
     profiles: [more]
     hostname: node-c
     environment:
-      CODEQ_HTTP_DIALECT: native
+      <<: *environment
       CODEQ_JOIN: node-a
-      CODEQ_RAFT_ADDR: :7000
       CODEQ_PUBLIC_URL: http://localhost:8382
-    ports: ["8382:8080"]
+    ports: ["127.0.0.1:8382:8080"]
     volumes: ["node-c-data:/var/lib/codeq"]
 
 networks:

@@ -26,6 +26,8 @@ x-node: &node
   networks: [join]
 
 x-environment: &environment
+  # A demonstration: no tokens and no cluster secret. In production, use an env_file from `codeq credentials create --format env`.
+  CODEQ_INSECURE: "true"
   CODEQ_HTTP_DIALECT: native
   CODEQ_BOOTSTRAP_EXPECT: "3"
   # Every vote, but no periodic health reports.
@@ -40,7 +42,7 @@ services:
     environment:
       <<: *environment
       CODEQ_PUBLIC_URL: http://localhost:8180
-    ports: ["8180:8080"]
+    ports: ["127.0.0.1:8180:8080"]
     volumes: ["node-a-data:/var/lib/codeq"]
   node-b:
     <<: *node
@@ -49,7 +51,7 @@ services:
     environment:
       <<: *environment
       CODEQ_PUBLIC_URL: http://localhost:8181
-    ports: ["8181:8080"]
+    ports: ["127.0.0.1:8181:8080"]
     volumes: ["node-b-data:/var/lib/codeq"]
   node-c:
     <<: *node
@@ -58,7 +60,7 @@ services:
     environment:
       <<: *environment
       CODEQ_PUBLIC_URL: http://localhost:8182
-    ports: ["8182:8080"]
+    ports: ["127.0.0.1:8182:8080"]
     volumes: ["node-c-data:/var/lib/codeq"]
 
 networks:

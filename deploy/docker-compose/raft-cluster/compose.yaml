@@ -49,7 +49,7 @@ services:
       RAFT_BIND_ADDR: 0.0.0.0:7000
       RAFT_BOOTSTRAP: "true"
       CODEQ_PUBLIC_URL: http://localhost:8080
-    ports: ["8080:8080"]
+    ports: ["127.0.0.1:8080:8080"]
     volumes:
       - node-a-data:/var/lib/codeq/pebble
       - node-a-art:/var/lib/codeq/artifacts
@@ -62,7 +62,7 @@ services:
       RAFT_SELF_ID: node-b
       RAFT_BIND_ADDR: 0.0.0.0:7000
       CODEQ_PUBLIC_URL: http://localhost:8081
-    ports: ["8081:8080"]
+    ports: ["127.0.0.1:8081:8080"]
     volumes:
       - node-b-data:/var/lib/codeq/pebble
       - node-b-art:/var/lib/codeq/artifacts
@@ -75,7 +75,7 @@ services:
       RAFT_SELF_ID: node-c
       RAFT_BIND_ADDR: 0.0.0.0:7000
       CODEQ_PUBLIC_URL: http://localhost:8082
-    ports: ["8082:8080"]
+    ports: ["127.0.0.1:8082:8080"]
     volumes:
       - node-c-data:/var/lib/codeq/pebble
       - node-c-art:/var/lib/codeq/artifacts

@@ -19,9 +19,10 @@ services:
     <<: *node
     hostname: codeq
     environment:
+      # A demonstration: no tokens. In production, use an env_file from `codeq credentials create --format env`.
+      CODEQ_INSECURE: "true"
       CODEQ_HTTP_DIALECT: native
       CODEQ_RAFT: "false"
-    # The server needs no token. Configure credentials before you publish it on other addresses.
     ports: ["127.0.0.1:8080:8080"]
     volumes: ["codeq-data:/var/lib/codeq"]
 

@@ -17,42 +17,43 @@ x-node: &node
   stop_grace_period: 15s
   networks: [orchnet]
 
+x-environment: &environment
+  # A demonstration: no tokens and no cluster secret. In production, use an env_file from `codeq credentials create --format env`.
+  CODEQ_INSECURE: "true"
+  CODEQ_HTTP_DIALECT: native
+  PORT: "3000"
+  RAFT_NODES: '"codeq1","codeq2","codeq3"'
+
 services:
   codeq1:
     <<: *node
     container_name: codeq1
     hostname: codeq1
     environment:
-      CODEQ_HTTP_DIALECT: native
-      PORT: "3000"
+      <<: *environment
       BIND: codeq1
-      RAFT_NODES: '"codeq1","codeq2","codeq3"'
       CODEQ_PUBLIC_URL: http://localhost:3001
-    ports: ["3001:3000"]
+    ports: ["127.0.0.1:3001:3000"]
     volumes: ["codeq1-data:/var/lib/codeq"]
   codeq2:
     <<: *node
     container_name: codeq2
     hostname: codeq2
     environment:
-      CODEQ_HTTP_DIALECT: native
-      PORT: "3000"
+      <<: *environment
       BIND: codeq2
-      RAFT_NODES: '"codeq1","codeq2","codeq3"'
       CODEQ_PUBLIC_URL: http://localhost:3002
-    ports: ["3002:3000"]
+    ports: ["127.0.0.1:3002:3000"]
     volumes: ["codeq2-data:/var/lib/codeq"]
   codeq3:
     <<: *node
     container_name: codeq3
     hostname: codeq3
     environment:
-      CODEQ_HTTP_DIALECT: native
-      PORT: "3000"
+      <<: *environment
       BIND: codeq3
-      RAFT_NODES: '"codeq1","codeq2","codeq3"'
       CODEQ_PUBLIC_URL: http://localhost:3003
-    ports: ["3003:3000"]
+    ports: ["127.0.0.1:3003:3000"]
     volumes: ["codeq3-data:/var/lib/codeq"]
 
 networks:

@@ -36,7 +36,7 @@ storage:
 
 # Name of a Secret whose keys are environment variables: CODEQ_AUTH_PRODUCER_PROVIDER, CODEQ_AUTH_PRODUCER_CONFIG,
 # CODEQ_AUTH_WORKER_PROVIDER, CODEQ_AUTH_WORKER_CONFIG, CODEQ_CLUSTER_SECRET. Required: pods do not start without it.
-# `codeq credentials create --format kubernetes` writes it.
+# The ServiceMonitor sends the token in its key METRICS_TOKEN. `codeq credentials create --format kubernetes` writes all keys.
 secretName: codeq
 
 # Name of a Secret whose key `tokens` is the file of cluster tokens.
@@ -97,6 +97,7 @@ env:
   # For clients of codeQ: codeq.
   CODEQ_HTTP_DIALECT: native
 
+# The server refuses a secret in a file that all users can read, so give such a volume defaultMode: 0440.
 extraVolumes: []
 extraVolumeMounts: []
 

@@ -42,6 +42,14 @@ const (
 
 var names = []string{"a", "b", "c"}
 
+// The tokens of a producer and of Prometheus, and the provider that accepts them.
+const (
+	producerToken = "a-token-of-producers"
+	metricsToken  = "a-token-of-prometheus"
+	provider      = `{"tokens": [{"token": "` + producerToken + `", "subject": "shop", "raw": {"tenantId": "acme"}},
+		{"token": "` + metricsToken + `", "subject": "metrics", "raw": {"clusterRole": "metrics"}}]}`
+)
+
 type sample struct {
 	labels labels.Labels
 	value  float64
@@ -407,6 +415,7 @@ func start(t *testing.T) cluster {
 		node := exec.Command(program, "serve", "--node-id", name, "--data-dir", filepath.Join(folder, name),
 			"--http-addr", addresses[name][0], "--initial-cluster", strings.Join(list, ","),
 			"--disk-low", "0", "--disk-critical", "0", "--log-level", "off")
+		node.Env = append(os.Environ(), "CODEQ_AUTH_PRODUCER_PROVIDER=static", "CODEQ_AUTH_PRODUCER_CONFIG="+provider)
 		node.Stderr = os.Stderr
 		check(t, node.Start())
 		started.urls[name] = "http://" + addresses[name][0]
@@ -440,7 +449,7 @@ func (c cluster) create(t *testing.T, queue string) {
 		if time.Since(begun) > patience {
 			t.Fatal("the nodes do not show the task")
 		}
-		if answer, err := http.Post(c.urls["a"]+"/v1/codeq/tasks", "application/json", strings.NewReader(task)); err == nil {
+		if answer, err := send(t, http.MethodPost, c.urls["a"]+"/v1/codeq/tasks", producerToken, task); err == nil {
 			answer.Body.Close()
 		}
 	}
@@ -483,7 +492,7 @@ func (c cluster) scrape(t *testing.T, running ...string) pages {
 
 // Reads the metrics of a node as a scrape does.
 func (c cluster) page(t *testing.T, name string) []sample {
-	answer, err := http.Get(c.urls[name] + "/metrics")
+	answer, err := send(t, http.MethodGet, c.urls[name]+"/metrics", metricsToken, "")
 	if err != nil {
 		// The node has not started yet.
 		return nil
@@ -507,6 +516,14 @@ func (c cluster) page(t *testing.T, name string) []sample {
 			samples = append(samples, sample{labels, value})
 		}
 	}
+}
+
+func send(t *testing.T, method, url, token, body string) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	check(t, err)
+	request.Header.Set("Authorization", "Bearer "+token)
+	request.Header.Set("Content-Type", "application/json")
+	return http.DefaultClient.Do(request)
 }
 
 func check(t *testing.T, err error) {

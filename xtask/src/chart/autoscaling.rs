@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use harness::{Process, Server, ask, eventually};
 use serde_json::{Value, json};
 
-use crate::chart::environment::{SECRET, TOKEN, WORKER_TOKEN};
+use crate::chart::environment::{SECRET, TOKEN, WORKER_TOKEN, scrape_token};
 use crate::chart::helm::{Helm, NAMESPACE};
 use crate::chart::objects::{list, named, only, parse, text};
 use crate::documents::blocks;
@@ -26,6 +26,8 @@ struct Scalers {
     /// The path and the field of each trigger in the formula, which is their sum.
     terms: Vec<(String, String)>,
     query: String,
+    /// The token with which the chart lets Prometheus read the metrics.
+    scrape_token: &'static str,
     addr: SocketAddr,
 }
 
@@ -70,7 +72,7 @@ impl Scalers {
         for block in blocks(PAGE)?.iter().filter(|block| block.language == "yaml") {
             objects.extend(parse(&block.text)?);
         }
-        let rendered = helm.render("")?;
+        let rendered = helm.render("serviceMonitor: {enabled: true}")?;
         let service = rendered.iter().find(|object| object["kind"] == "Service").context("there is no service")?;
         let port = &named(&service["spec"]["ports"], "http")?["port"];
         let origin = format!("http://{}.{NAMESPACE}.svc:{port}", text(&service["metadata"]["name"])?);
@@ -85,7 +87,8 @@ impl Scalers {
         }
         let mut triggers = objects.iter().flat_map(|object| list(&object["triggers"]));
         let prometheus = triggers.find(|trigger| trigger["type"] == "prometheus").context("no trigger has a query")?;
-        Ok(Scalers { terms, query: text(&prometheus["metadata"]["query"])?.to_owned(), addr })
+        let query = text(&prometheus["metadata"]["query"])?.to_owned();
+        Ok(Scalers { terms, query, scrape_token: scrape_token(&rendered)?, addr })
     }
 
     /// Waits until both scalers read `expected`.
@@ -117,7 +120,9 @@ impl Scalers {
                 pattern.trim_matches(['~', '"']).split('|').any(|value| line.contains(&format!("{label}=\"{value}\"")))
             })
         };
-        let metrics = ask(self.addr, "GET", "/metrics", None, "")?.text();
+        let answer = ask(self.addr, "GET", "/metrics", Some(self.scrape_token), "")?;
+        ensure!(answer.status == 200, "the scrape of the chart fails: {answer}");
+        let metrics = answer.text();
         let series = metrics.lines().filter(|line| line.starts_with(&format!("{metric}{{")));
         let selected = series.filter(|line| matchers.split(", ").all(|matcher| matches(line, matcher)));
         selected.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<u64>()?)).sum()

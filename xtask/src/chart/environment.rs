@@ -2,19 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::chart::objects::{container, list, only, text};
 
 /// Contents of the Secret that the chart refers to. Each key becomes an environment variable.
-pub(super) const SECRET: [(&str, &str); 5] = [
+pub(super) const SECRET: [(&str, &str); 6] = [
     ("CODEQ_CLUSTER_SECRET", "a-secret-of-the-peers-in-a-test"),
     ("PRODUCER_AUTH_PROVIDER", "static"),
     (
         "PRODUCER_AUTH_CONFIG",
-        r#"{"token":"a-token-of-producers","subject":"shop","raw":{"tenantId":"acme","clusterRole":"operator"}}"#,
+        concat!(
+            r#"{"tokens":[{"token":"a-token-of-producers","subject":"shop","raw":{"tenantId":"acme"}},"#,
+            r#"{"token":"a-token-of-prometheus","subject":"metrics","raw":{"clusterRole":"metrics"}}]}"#,
+        ),
     ),
+    ("METRICS_TOKEN", "a-token-of-prometheus"),
     ("WORKER_AUTH_PROVIDER", "static"),
     (
         "WORKER_AUTH_CONFIG",
@@ -30,6 +34,13 @@ pub(super) const TOKEN: &str = "a-token-of-producers";
 
 /// The workers' token in [`SECRET`].
 pub(super) const WORKER_TOKEN: &str = "a-token-of-workers";
+
+/// Returns the token of [`SECRET`] that Prometheus sends for the rendered `ServiceMonitor`.
+pub(super) fn scrape_token(rendered: &[Value]) -> Result<&'static str> {
+    let source = &only(rendered, "ServiceMonitor")?["spec"]["endpoints"][0]["authorization"]["credentials"];
+    let entry = SECRET.into_iter().find(|(key, _)| source["name"] == "codeq" && source["key"] == *key);
+    entry.map(|(_, token)| token).with_context(|| format!("the ServiceMonitor sends no token of the Secret: {source}"))
+}
 
 /// Returns the variables of the server in the pod named `pod`.
 pub(super) fn variables(rendered: &[Value], pod: &str) -> Result<BTreeMap<String, String>> {

@@ -49,11 +49,24 @@ const RENDERED: &[(&str, &str, &str, &str)] = &[
     (HTTPS, "Service", "/spec/ports/0/appProtocol", "https"),
     (HTTPS, SET, "SERVER/readinessProbe/httpGet/scheme", "HTTPS"),
     (HTTPS, SET, "POD/volumes/1/secret/secretName", "queue-codeq-http-tls"),
+    (HTTPS, SET, "POD/volumes/1/secret/defaultMode", "288"),
     (HTTPS, "Certificate", "/spec/secretName", "queue-codeq-http-tls"),
     (HTTPS, "Certificate", "/spec/dnsNames/6", "queue.example.com"),
     (HTTPS, "ServiceMonitor", "/spec/endpoints/0/tlsConfig/serverName", "queue-codeq.demo.svc"),
     (HTTPS, "ServiceMonitor", "/spec/endpoints/0/interval", "15s"),
     (HTTPS, "ServiceMonitor", "/metadata/labels/release", "prometheus"),
+    (
+        "{secretName: own, serviceMonitor: {enabled: true}}",
+        "ServiceMonitor",
+        "/spec/endpoints/0/authorization/credentials",
+        r#"{"name":"own","key":"METRICS_TOKEN"}"#,
+    ),
+    (
+        "serviceMonitor: {enabled: true, endpoint: {bearerTokenSecret: {name: a, key: b}}}",
+        "ServiceMonitor",
+        "/spec/endpoints/0/authorization",
+        "null",
+    ),
     ("{replicas: 11, tls: {peers: {issuerRef: {name: ca}}}}", "Certificate", "/spec/dnsNames/10", "queue-codeq-10"),
 ];
 

@@ -5,6 +5,10 @@
 {{- $serverName := printf "%s.%s.svc" (include "codeq.name" $) $.Release.Namespace }}
 {{- $_ := set $endpoint "tlsConfig" (dict "serverName" $serverName "ca" (dict "secret" (dict "name" . "key" "ca.crt"))) }}
 {{- end }}
+{{- /* The Prometheus operator refuses an endpoint with two kinds of credentials. */}}
+{{- if not (pick (.Values.serviceMonitor.endpoint | default dict) "basicAuth" "bearerTokenFile" "bearerTokenSecret" "oauth2") }}
+{{- $_ := set $endpoint "authorization" (dict "credentials" (dict "name" .Values.secretName "key" "METRICS_TOKEN")) }}
+{{- end }}
 {{- range $field, $value := .Values.serviceMonitor.endpoint }}
 {{- $_ := set $endpoint $field $value }}
 {{- end }}

@@ -84,7 +84,7 @@ spec:
           emptyDir: {}
         {{- range $volume, $secret := $secrets }}
         - name: {{ $volume }}
-          # Mode 0440: auth.strict refuses keys that all users can read.
+          # Mode 0440: the server refuses keys that all users can read.
           secret: { secretName: {{ quote $secret }}, defaultMode: 288 }
         {{- end }}
         {{- with (.Values.backup).volume }}

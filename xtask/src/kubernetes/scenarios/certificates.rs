@@ -22,7 +22,6 @@ spec: {accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}
 END
 cat >> values.yaml <<END
 tokensSecretName: tokens
-env: {CODEQ_AUTH_STRICT: true}
 tls:
   peers: {secretName: codeq-peers, perPod: true}
   http: {secretName: https}
