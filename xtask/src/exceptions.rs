@@ -16,7 +16,10 @@ struct Exception {
     edits: &'static [(&'static str, &'static str, &'static str)],
 }
 
-const EXCEPTIONS: &[Exception] = &[];
+const EXCEPTIONS: &[Exception] = &[Exception {
+    changelog: "a key or a secret in a file that all users can read",
+    edits: &[("docs/use/webhooks.md", "base64)\" > secret\n", "base64)\" > secret\nchmod o-r secret\n")],
+}];
 
 /// Writes the sources of the release into `folder`, and applies the exceptions.
 ///
