@@ -1,9 +1,8 @@
 /** Whose tasks the pages show, and what the user may do with them. */
-import { request } from "./http";
 import { allows, me } from "./live";
 import type { PermissionName } from "./names";
 import { ALL_TENANTS, addressedTenant, chosenTenant } from "./router";
-import type { Permission, Whoami } from "./types";
+import type { Permission } from "./types";
 
 /** Whether the token administers every tenant. */
 export function isOperator(): boolean {
@@ -42,13 +41,7 @@ export function permissionFor(name: PermissionName): Permission {
 /** Why the user may not do something, as a sentence for a button or field. */
 export function refusalOf(name: PermissionName): string | undefined {
   const { allowed, reason } = permissionFor(name);
-  return allowed ? undefined : `Not allowed: ${reason ?? "your token lacks the right"}`;
-}
-
-/** Whether the token reads policies and webhooks: every role of a tenant does, and a plain producer does not. */
-export async function readsPolicies(signal: AbortSignal): Promise<boolean> {
-  if (allows("operate").allowed || isOperator()) return true;
-  return (await request<Whoami>("GET", "v1/codeq/whoami", { signal })).value.roles.length > 0;
+  return allowed ? undefined : `Not allowed: ${reason ?? "your token lacks the permission"}`;
 }
 
 /** The parameter that adds the beginnings of the payloads to a list of tasks, if the token shows them. */

@@ -7,6 +7,7 @@ import { choosesTenant, isAllTenants, isOperator, permissionFor, samplesFit } fr
 import { capital, clock, duration } from "./format";
 import { Failure, type Problem, problemOf } from "./http";
 import {
+  allows,
   health,
   heardAt,
   isOutdated,
@@ -22,6 +23,7 @@ import {
   ticks,
 } from "./live";
 import { openJump } from "./jump";
+import type { PermissionName } from "./names";
 import { Overview } from "./pages/overview";
 import { SignIn } from "./pages/sign-in";
 import { NeedsTenant, NoAccess, TenantButton, tenantText } from "./pages/tenants";
@@ -45,6 +47,8 @@ interface PageEntry {
   icon: IconName;
   /** Letter that leads to the page. */
   key: string;
+  /** What the token must permit. */
+  needs?: PermissionName;
   load: () => Promise<ComponentType<PageProps>>;
 }
 
@@ -55,14 +59,23 @@ const WORK: readonly PageEntry[] = [
     title: "Queues",
     icon: "queues",
     key: "q",
+    needs: "view",
     load: async () => (await import("./pages/queues")).Queues,
   },
-  { name: "tasks", title: "Tasks", icon: "tasks", key: "t", load: async () => (await import("./pages/tasks")).Tasks },
+  {
+    name: "tasks",
+    title: "Tasks",
+    icon: "tasks",
+    key: "t",
+    needs: "view",
+    load: async () => (await import("./pages/tasks")).Tasks,
+  },
   {
     name: "batches",
     title: "Batches",
     icon: "batches",
     key: "a",
+    needs: "view",
     load: async () => (await import("./pages/batches")).Batches,
   },
   {
@@ -70,6 +83,7 @@ const WORK: readonly PageEntry[] = [
     title: "Dead letters",
     icon: "dead",
     key: "d",
+    needs: "view",
     load: async () => (await import("./pages/dead")).DeadLetters,
   },
   {
@@ -77,6 +91,7 @@ const WORK: readonly PageEntry[] = [
     title: "Schedules",
     icon: "schedules",
     key: "r",
+    needs: "view",
     load: async () => (await import("./pages/schedules")).Schedules,
   },
   {
@@ -84,6 +99,7 @@ const WORK: readonly PageEntry[] = [
     title: "Workers",
     icon: "workers",
     key: "w",
+    needs: "view",
     load: async () => (await import("./pages/workers")).Workers,
   },
   {
@@ -91,6 +107,7 @@ const WORK: readonly PageEntry[] = [
     title: "Operations",
     icon: "operations",
     key: "b",
+    needs: "inspect",
     load: async () => (await import("./pages/operations")).Operations,
   },
   {
@@ -98,9 +115,17 @@ const WORK: readonly PageEntry[] = [
     title: "Webhooks",
     icon: "webhooks",
     key: "h",
+    needs: "inspect",
     load: async () => (await import("./pages/webhooks")).Webhooks,
   },
-  { name: "usage", title: "Usage", icon: "usage", key: "u", load: async () => (await import("./pages/usage")).Usage },
+  {
+    name: "usage",
+    title: "Usage",
+    icon: "usage",
+    key: "u",
+    needs: "view",
+    load: async () => (await import("./pages/usage")).Usage,
+  },
 ];
 const CLUSTER: readonly PageEntry[] = [
   {
@@ -126,6 +151,9 @@ const CLUSTER: readonly PageEntry[] = [
   },
 ];
 const PAGES = [...WORK, ...CLUSTER];
+
+/** An operator who sees all tenants can open every page, after the choice of one. */
+const isOffered = ({ needs }: PageEntry): boolean => needs === undefined || isAllTenants() || allows(needs).allowed;
 
 /** Time between the attempts to reach the server while the page opens. */
 const AGAIN_MS = 5000;
@@ -252,9 +280,8 @@ function CurrentPage(): JSX.Element {
     }
   }, [path, isReady]);
 
-  if (entry !== undefined && entry.name !== "" && WORK.includes(entry)) {
-    const { allowed, reason } = permissionFor("view");
-    if (!allowed) return <NoAccess title={entry.title} reason={reason} />;
+  if (entry?.needs !== undefined) {
+    if (!isOffered(entry)) return <NoAccess title={entry.title} reason={allows(entry.needs).reason} />;
     if (isAllTenants() && !showsAllTenants(entry.name, rest)) return <NeedsTenant title={entry.title} />;
   }
   if (problem !== undefined) return <Failed problem={problem} retry={() => location.reload()} />;
@@ -284,7 +311,7 @@ function Navigation(): JSX.Element {
   };
   const list = (pages: readonly PageEntry[]): JSX.Element => (
     <ul>
-      {pages.map((page) => (
+      {pages.filter(isOffered).map((page) => (
         <li key={page.name}>
           <a href={to([page.name])} aria-current={page.name === current ? "page" : undefined}>
             <Icon name={page.icon} />
@@ -516,7 +543,7 @@ function Shortcuts(): JSX.Element {
   const keys = [
     ["/", "Find a task, batch, payload, queue or worker"],
     ["p", "Pause or resume updates"],
-    ...PAGES.map((page) => [page.key, page.title]),
+    ...PAGES.filter(isOffered).map((page) => [page.key, page.title]),
     ["?", "This list"],
   ];
   return (

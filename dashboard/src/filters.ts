@@ -12,6 +12,8 @@ export interface FilterInput {
   isDirect?: boolean;
   /** It reads payloads, so the token must show them. */
   readsPayloads?: boolean;
+  /** Only a token that shows payloads shows errors. */
+  readsErrors?: boolean;
   /** It has no field: only links set it. */
   isFromLink?: boolean;
 }
@@ -32,7 +34,14 @@ export const FILTERS: readonly Filter[] = [
     isDirect: true,
     readsPayloads: true,
   },
-  { name: "errorContains", label: "Error contains", flag: "--error-contains", placeholder: "timeout", isDirect: true },
+  {
+    name: "errorContains",
+    label: "Error contains",
+    flag: "--error-contains",
+    placeholder: "timeout",
+    isDirect: true,
+    readsErrors: true,
+  },
   {
     name: "payloadField",
     label: "Payload field",

@@ -39,6 +39,8 @@ export interface Answer<T> {
   contactMs: number | undefined;
   /** Name of the node that answered. */
   node: string | undefined;
+  /** The version of a task, for its edit. */
+  version: number | undefined;
 }
 
 type Scalar = string | number | boolean | undefined;
@@ -94,8 +96,8 @@ interface Options {
   body?: unknown;
   signal?: AbortSignal | undefined;
   timeoutMs?: number;
-  /** The request fails if the object has another version by now. */
-  version?: number;
+  /** The request fails if the object has another version by now. 0: the object must not exist. */
+  version?: number | undefined;
   /** A repeated request with the same key creates no second task. */
   idempotencyKey?: string;
   /** The browser stores the cookies of the response even if the page has closed. */
@@ -154,7 +156,8 @@ export async function send<T>(method: string, path: string, options: Options = {
   if (!response.ok) throw new Failure(problemIn(response, text));
   const position = response.headers.get("codeq-position");
   if (changesSomething && position !== null) remember(position);
-  const contact = response.headers.get("codeq-last-contact-ms");
+  const numberIn = (name: string): number | undefined =>
+    response.headers.has(name) ? Number(response.headers.get(name)) : undefined;
   const value: unknown = text === "" ? undefined : JSON.parse(text);
   // The server did not do exactly what the request asked for.
   const { warnings = [] } = (value ?? {}) as { warnings?: { detail: string }[] };
@@ -162,7 +165,8 @@ export async function send<T>(method: string, path: string, options: Options = {
   return {
     value: value as T,
     text,
-    contactMs: contact === null ? undefined : Number(contact),
+    contactMs: numberIn("codeq-last-contact-ms"),
+    version: numberIn("codeq-version"),
     node: response.headers.get("codeq-served-by") ?? undefined,
   };
 }

@@ -4,11 +4,11 @@ import { useEffect, useId, useState } from "preact/hooks";
 
 import { isAllTenants, permissionFor, queuesNamed, tenantsQuery } from "./access";
 import { routeOf, sizeOf } from "./batch";
-import { plural, referenceIn, shortIdIn } from "./format";
+import { plural, referenceIn, shortId as shortIdOf, shortIdIn } from "./format";
 import { read } from "./http";
 import { isNamed, nameOf, processesOf } from "./processes";
 import { go, to } from "./router";
-import type { Batch, QueuePage, Task, TaskPage, Workers } from "./types";
+import type { Batch, BatchPage, QueuePage, Task, TaskPage, Workers } from "./types";
 import { StateBadge } from "./ui/basics";
 import { Dialog, closeDialog, openDialog } from "./ui/dialog";
 import { Icon, type IconName } from "./ui/icons";
@@ -29,7 +29,8 @@ const SHORT_ID = /^[0-9a-f]{4,15}$/;
 /** A short id can match one task of each shard. */
 const TASKS_MAX = 64;
 const WORKERS_READ = 500;
-const PAYLOAD_FIELD = /^[^\s:"{]+:./;
+/** `order.id:100015`, but no URL. */
+const PAYLOAD_FIELD = /^[^\s:"{]+:(?!\/\/)./;
 /** The lengths that `payloadContains` accepts. */
 const PAYLOAD_TEXT = /^.{2,200}$/u;
 const BATCH_ID = /^bat-[0-9a-f]{32}$/i;
@@ -57,6 +58,7 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
       title: task.id,
       detail: (
         <>
+          {isId || isReference ? "" : `short id ${shortIdOf(task.id)}, `}
           {task.command} <StateBadge task={task} />
         </>
       ),
@@ -70,14 +72,14 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
       address: to(["batches", batch.batchId]),
     },
   ];
-  const found = await Promise.all([
+  const [byShortId, ...found] = await Promise.all([
+    SHORT_ID.test(shortId)
+      ? ask<TaskPage, Target>("v1/codeq/tasks", { ...tenantsQuery(), shortId, limit: TASKS_MAX }, tasks)
+      : [],
     BATCH_ID.test(text) && !isAll ? ask<Batch, Target>(routeOf(text.toLowerCase()), {}, batches) : [],
     isReference && !isAll ? ask<Task, Target>(`v1/codeq/tasks/${text}`, {}, (task) => tasks({ tasks: [task] })) : [],
     isId
       ? ask<TaskPage, Target>("v1/codeq/tasks", { ...tenantsQuery(), ids: text.toLowerCase(), limit: 1 }, tasks)
-      : [],
-    SHORT_ID.test(shortId)
-      ? ask<TaskPage, Target>("v1/codeq/tasks", { ...tenantsQuery(), shortId, limit: TASKS_MAX }, tasks)
       : [],
     ask<QueuePage, Target>("v1/codeq/queues", { ...queuesNamed(text), limit: QUEUES_MAX }, (page) =>
       page.queues.map((queue) => ({
@@ -87,6 +89,11 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
         address: to(["queues", queue.command], { tenant: isAll ? queue.tenantId : undefined }),
       })),
     ),
+    isAll
+      ? []
+      : ask<BatchPage, Target>("v1/codeq/batches", { search: text, limit: OTHERS_MAX }, (page) =>
+          page.batches.flatMap(batches),
+        ),
     isAll
       ? []
       : ask<Workers, Target>("v1/codeq/workers", { limit: WORKERS_READ }, (page) =>
@@ -103,7 +110,11 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
   ]);
   const targets = found.flat();
   const isExact = (isId || isReference || BATCH_ID.test(text)) && targets.length > 0;
-  return isExact ? targets : [...targets, ...searchesFor(text)];
+  if (isExact) return targets;
+  // A plain number is more likely a value of a payload than a short id or a name.
+  return /^\d+$/.test(text)
+    ? [...searchesFor(text), ...targets, ...byShortId]
+    : [...byShortId, ...targets, ...searchesFor(text)];
 }
 
 /** A search of payloads can take minutes, so it runs on the page of tasks, and only on request. */
@@ -212,8 +223,8 @@ function Jump(): JSX.Element {
       </ul>
       {wanted !== "" && found.text === wanted && targets.length === 0 && (
         <p class="fine" role="status">
-          Nothing found. Queues and workers are found by any part of their name, tasks by their id or short id, and
-          batches by their id.
+          Nothing found. Queues, batches and workers are found by any part of their name, and tasks by their id or short
+          id.
         </p>
       )}
     </Dialog>

@@ -6,7 +6,7 @@ import { type Problem, problemOf } from "./http";
 import { POLL_MS, isHidden, isPaused, link } from "./live";
 
 export interface Resource<T> {
-  /** The last data that arrived, also while newer data loads or cannot be loaded. */
+  /** The last data that arrived, also while newer data loads or cannot be loaded. Absent once its object is deleted. */
   value: T | undefined;
   /** `value` belongs to an earlier `key`. */
   isPrevious: boolean;
@@ -45,7 +45,8 @@ export function useResource<T>(key: string, load: (signal: AbortSignal) => Promi
       .catch((error: unknown) => {
         if (controller.signal.aborted) return;
         const problem = problemOf(error);
-        setState((before) => (before.key === key ? { ...before, problem } : { key, problem, at: 0 }));
+        const isDeleted = problem.status === 404 && problem.code.endsWith("_not_found");
+        setState((before) => (before.key === key && !isDeleted ? { ...before, problem } : { key, problem, at: 0 }));
       })
       .finally(() => {
         if (running.current !== controller) return;

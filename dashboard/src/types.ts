@@ -517,13 +517,15 @@ export interface components {
     CancelMany: {
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
+      /** @description The id of a finished dry run with the same conditions. The operation then changes no task that is newer than the dry run, and at most as many as it has counted. */
+      dryRunId?: string | null;
       /** @description Selects the tasks by at least one parameter of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
         [key: string]: unknown;
       } | null;
       /** @description Whether to cancel a task even if a worker holds it. */
       force?: boolean | null;
-      /** @description The maximum number of tasks per second. The default is 100. */
+      /** @description The maximum number of tasks per second. The default is the server's `operations.maxRate`. */
       ratePerSecond?: number | null;
       /** @description The reason of the cancellation. */
       reason?: string | null;
@@ -1494,6 +1496,8 @@ export interface components {
       groupsLed: number[];
       /** @description Whether the member reaches all others, sends health reports, has caught up, and has a working disk with intact data. */
       healthy: boolean;
+      /** @description The rest of the time for which it avoids leading, if it has stepped down. A transfer to it ends that time. */
+      holdMs?: number;
       /** @description Host and port of the public URL. */
       httpAddr: string;
       /** @description Node id: 16 hexadecimal digits. */
@@ -1941,6 +1945,8 @@ export interface components {
     Operation: {
       /** @description The number of tasks that it has changed. */
       changed: number;
+      /** @description The queues. Empty for all queues of the tenant. */
+      commands: string[];
       /** @description Whether it only counts the tasks. */
       dryRun: boolean;
       /** @description Why it has failed. */
@@ -1987,6 +1993,8 @@ export interface components {
        * @enum {string}
        */
       state: "RUNNING" | "STOPPED" | "SUCCEEDED" | "FAILED";
+      /** @description The tenant. */
+      tenantId: string;
       /**
        * Format: date-time
        * @description When it last made progress.
@@ -2116,6 +2124,8 @@ export interface components {
     };
     /** @description What a token permits in the dashboard. */
     Permissions: {
+      /** @description To change policies, drain workers, and send webhooks again. */
+      administer: components["schemas"]["Permission"];
       /** @description To restore backups and create join tokens. */
       clusterAdmin: components["schemas"]["Permission"];
       /** @description To change members and leaders. */
@@ -2124,7 +2134,9 @@ export interface components {
       clusterView: components["schemas"]["Permission"];
       /** @description To delete tasks. */
       delete: components["schemas"]["Permission"];
-      /** @description To change queues and tasks. */
+      /** @description To read policies, operations and webhooks. */
+      inspect: components["schemas"]["Permission"];
+      /** @description To redrive, rerun and skip tasks, cancel many, and pause queues. */
       operate: components["schemas"]["Permission"];
       /** @description To create tasks. */
       produce: components["schemas"]["Permission"];
@@ -2305,6 +2317,8 @@ export interface components {
       confirm?: string | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
+      /** @description The id of a finished dry run with the same conditions. The operation then changes no task that is newer than the dry run, and at most as many as it has counted. */
+      dryRunId?: string | null;
       /** @description Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
         [key: string]: unknown;
@@ -2318,13 +2332,15 @@ export interface components {
       confirm?: string | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
+      /** @description The id of a finished dry run with the same conditions. The operation then changes no task that is newer than the dry run, and at most as many as it has counted. */
+      dryRunId?: string | null;
       /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
         [key: string]: unknown;
       } | null;
       /** @description The maximum number of tasks per second. The default is the server's `operations.maxRate`. */
       ratePerSecond?: number | null;
-      /** @description `READY`, `DELAYED` or both. The default is both. */
+      /** @description `READY`, `DELAYED` or both. The default is both, and the tasks that wait in batches. */
       states?: ("READY" | "DELAYED")[] | null;
     };
     /** @description Selects the calls and the subscriptions of webhooks that are deleted. */
@@ -2735,6 +2751,8 @@ export interface components {
       delaySeconds?: number | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
+      /** @description The id of a finished dry run with the same conditions. The operation then changes no task that is newer than the dry run, and at most as many as it has counted. */
+      dryRunId?: string | null;
       /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. Only `POST /tasks/retry` accepts `state` and `status`, in place of `states`. */
       filter?: {
         [key: string]: unknown;
@@ -2963,6 +2981,8 @@ export interface components {
        * @description When it was last changed.
        */
       updatedAt: string;
+      /** @description Changes with the rule and the task. To replace only this version, send it in the header `If-Match`. */
+      version?: number;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
@@ -3127,6 +3147,8 @@ export interface components {
     };
     /** @description The resignation of a leader. */
     StepDownRequest: {
+      /** @description The name of the present leader. If another member leads, the request gets `transfer_failed`. */
+      from?: string | null;
       /** @description How long the node does not become leader again. */
       holdMs?: number | null;
     };
@@ -3890,6 +3912,8 @@ export interface components {
     };
     /** @description A transfer of leadership. */
     TransferRequest: {
+      /** @description The name of the present leader. If another member leads, the request gets `transfer_failed`. */
+      from?: string | null;
       /** @description The shard. If absent, all shards. */
       group?: number | null;
       /** @description Maximum duration of the transfer. */

@@ -1,7 +1,7 @@
 /** When a schedule runs, in words. */
 import { toString } from "cronstrue";
 
-import { duration } from "./format";
+import { timeText } from "./format";
 import type { Schedule } from "./types";
 
 /** The values of each field, from the seconds to the day of the week. `cycle`: the constant number of values, if any. */
@@ -51,6 +51,9 @@ export function cronText(cron: string): string | undefined {
 }
 
 export function whenText({ cron, intervalSeconds }: Pick<Schedule, "cron" | "intervalSeconds">): string {
-  if (intervalSeconds !== undefined) return `Every ${duration(intervalSeconds * 1000)}`;
+  if (intervalSeconds !== undefined)
+    return `Every${timeText(intervalSeconds)
+      .replace(/(\d+)(\D)/g, " $1 $2")
+      .replace("m", "min")}`;
   return cron === undefined ? "" : (cronText(cron) ?? cron);
 }

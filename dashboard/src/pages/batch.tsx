@@ -198,7 +198,7 @@ function Actions({ batch, reload }: { batch: Batch; reload: () => void }): JSX.E
       body: {},
       command: `codeq batch redrive ${batchId}`,
       hasAttempts: true,
-      hasSavedState: true,
+      runsTasks: true,
     });
   return (
     <>

@@ -9,14 +9,15 @@ function without(filter: Chosen, ...names: readonly string[]): Chosen {
 }
 
 /** `what` completes the title, as in "Redrive 3 selected tasks". */
-export function redriveTasks(what: string, filter: Chosen, states: readonly string[]): void {
+export function redriveTasks(what: string, filter: Chosen, states: readonly string[], error?: string): void {
   openBulk({
     title: `Redrive ${what}`,
+    error,
     action: "Redrive",
     done: "redriven",
     ...retryOf(filter, states),
     hasAttempts: true,
-    hasSavedState: true,
+    runsTasks: true,
   });
 }
 
@@ -26,7 +27,7 @@ export function runDelayed(filter: Chosen): void {
     action: "Run",
     done: "made ready",
     ...retryOf(filter, ["DELAYED"]),
-    hasSavedState: true,
+    runsTasks: true,
   });
 }
 
@@ -53,7 +54,12 @@ export function deleteDead(what: string, filter: Chosen): void {
   });
 }
 
-export function cancelTasks(what: string, filter: Chosen): void {
+/** The states of the tasks that can be cancelled. */
+export const UNFINISHED = ["WAITING", "DELAYED", "READY", "LEASED"] as const;
+
+export function cancelTasks(what: string, chosen: Chosen): void {
+  // The server requires a condition.
+  const filter = Object.keys(chosen).length === 0 ? { state: [...UNFINISHED] } : chosen;
   openBulk({
     title: `Cancel ${what}`,
     action: "Cancel",
@@ -65,7 +71,7 @@ export function cancelTasks(what: string, filter: Chosen): void {
   });
 }
 
-/** Deletes ready and delayed tasks of one queue. */
+/** Deletes tasks of one queue that no worker has. */
 export function deleteWaiting(what: string, queue: string, filter: Chosen): void {
   const rest = without(filter, "command", "state");
   const states = filter.state;

@@ -3,10 +3,10 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { bytes, capital, count, duration, plural } from "../format";
-import { readCluster, request } from "../http";
+import { Failure, readCluster, request } from "../http";
 import { allows, health, me } from "../live";
 import { useResource } from "../resource";
-import type { Group, Member, Members, NodeStatus, Quorum } from "../types";
+import type { Checkpoints as Written, Group, Member, Members, NodeStatus, Quorum } from "../types";
 import { Badge, Button, Fact, Facts, Failed, Loading, Panel, Table, endpoint } from "../ui/basics";
 import { ActionDialog, Field, openDialog } from "../ui/dialog";
 import { Icon } from "../ui/icons";
@@ -38,7 +38,7 @@ export function Cluster(): JSX.Element {
         <Button icon="check" needs="clusterOperate" onClick={() => openDialog(() => <Checkpoints />)}>
           Write checkpoints
         </Button>
-        <Backup />
+        <Backup hasLeader={loaded?.status.hasLeader !== false} />
       </div>
       {found.problem !== undefined && <Failed problem={found.problem} retry={found.reload} />}
       {loaded === undefined ? (
@@ -58,6 +58,13 @@ export function Cluster(): JSX.Element {
   );
 }
 
+/** A new leader knows nothing about the log of a member until that answers. The member counts as alive for some seconds. */
+const isSilent = (node: Member): boolean => node.alive === "alive" && !node.self && node.matchIndex === 0;
+
+const isWell = (node: Member): boolean => node.healthy && !isSilent(node);
+
+const messageOf = (node: Member): string => (isSilent(node) ? "has not answered the leader" : node.message);
+
 /** The sentence first, then what an operator must know. */
 function Condition({ members, status }: Loaded): JSX.Element {
   const { quorum, nodes } = members;
@@ -70,6 +77,9 @@ function Condition({ members, status }: Loaded): JSX.Element {
     leaderless.length === 0
       ? undefined
       : `No leader for ${status.groups.length === 1 ? "any queue" : `shard ${leaderless.map((group) => group.group).join(", ")}`}: reads work here, changes wait or are refused`,
+    ...nodes
+      .filter((node) => node.alive === "alive" && !isWell(node))
+      .map((node) => `Member ${node.name}: ${messageOf(node)}`),
     status.stage === "running" ? undefined : `This node is ${status.stage}`,
     versions.length < 2 ? undefined : `The members run different versions: ${versions.join(", ")}. Finish the upgrade`,
     me.value?.signIn === "none"
@@ -80,7 +90,7 @@ function Condition({ members, status }: Loaded): JSX.Element {
       : undefined,
     ...(health.value?.alarms.filter((alarm) => alarm.command === undefined).map((alarm) => alarm.text) ?? []),
   ].filter((note) => note !== undefined);
-  const isGood = status.hasLeader && quorum.reachable === quorum.voters;
+  const isGood = status.hasLeader && quorum.reachable === quorum.voters && nodes.every(isWell);
   const tone = isGood ? "good" : status.hasLeader ? "warn" : "bad";
   return (
     <section class={`condition ${tone}`} aria-label="Health">
@@ -101,15 +111,18 @@ function Condition({ members, status }: Loaded): JSX.Element {
   );
 }
 
+const isDrained = (node: Member): boolean => (node.holdMs ?? 0) > 0;
+
 interface CardProps extends Loaded {
   node: Member;
   reload: () => void;
 }
 
 function NodeCard({ node, members, status, reload }: CardProps): JSX.Element {
-  const tone = node.alive === "alive" ? (node.healthy ? "good" : "warn") : "bad";
+  const tone = node.alive === "alive" ? (isWell(node) ? "good" : "warn") : "bad";
   const isLeader = node.groupsLed.length > 0;
   const shards = status.groups.length;
+  const lag = node.alive === "alive" && !isSilent(node) ? node.lag : null;
   const leads = !isLeader ? "" : shards === 1 ? ", leads" : `, leads ${node.groupsLed.length} of ${shards} shards`;
   return (
     <section class="panel node" aria-label={node.name}>
@@ -123,22 +136,22 @@ function NodeCard({ node, members, status, reload }: CardProps): JSX.Element {
             Leader
           </Badge>
         )}
+        {isDrained(node) && <Badge tone="warn">Drained</Badge>}
         {!node.voter && <Badge tone="delayed">Learner</Badge>}
         {node.self && <Badge tone="delayed">This node</Badge>}
       </header>
       <div class="body">
-        <p class={tone === "good" ? "fine" : ""}>{capital(node.message)}</p>
+        <p class={tone === "good" ? "fine" : ""}>{capital(messageOf(node))}</p>
         <Facts>
           <Fact name="Role">
             {node.voter ? "Voter" : "Learner, does not vote"}
             {leads}
+            {isDrained(node) && `, does not lead for ${duration(node.holdMs)} unless you make it the leader`}
           </Fact>
           <Fact name="Log">
             {node.appliedIndex === null ? "unknown" : `entry ${count(node.appliedIndex)}`}
-            {node.lag !== null && (
-              <small> {node.lag === 0 ? "up to date" : `${plural(node.lag, "entry", "entries")} behind`}</small>
-            )}
-            {node.lag === null && node.appliedIndex !== null && !node.self && <small> at its last report</small>}
+            {lag !== null && <small> {lag === 0 ? "up to date" : `${plural(lag, "entry", "entries")} behind`}</small>}
+            {lag === null && node.appliedIndex !== null && !node.self && <small> at its last report</small>}
           </Fact>
           <Fact name="Term" tip="Grows with each election">
             {node.term}
@@ -363,11 +376,14 @@ function Drain({ node, reload }: { node: Member; reload: () => void }): JSX.Elem
       act={async () => {
         try {
           if (stepsDown) {
-            const body = { holdMs: Number(minutes) * 60_000 };
+            const body = { from: node.name, holdMs: Number(minutes) * 60_000 };
             await request("POST", "cluster/leader/step-down", { body, timeoutMs: CHANGE_MS });
           } else {
             for (const group of led)
-              await request("POST", "cluster/leader/transfer", { body: { group }, timeoutMs: CHANGE_MS });
+              await request("POST", "cluster/leader/transfer", {
+                body: { from: node.name, group },
+                timeoutMs: CHANGE_MS,
+              });
           }
           return `${node.name} leads no shard. You can stop it now`;
         } finally {
@@ -382,6 +398,7 @@ function Drain({ node, reload }: { node: Member; reload: () => void }): JSX.Elem
       {stepsDown && (
         <Field
           label="Do not lead for (minutes)"
+          name="holdMs"
           type="number"
           min={1}
           max={60}
@@ -401,8 +418,16 @@ function Checkpoints(): JSX.Element {
       action="Write checkpoints"
       command={`codeq snapshot trigger --endpoints ${endpoint()}`}
       act={async () => {
-        await request("POST", "cluster/snapshot/trigger", { timeoutMs: CHANGE_MS });
-        return "All members have written their checkpoints";
+        const { value } = await request<Written>("POST", "cluster/snapshot/trigger", { timeoutMs: CHANGE_MS });
+        if (value.ok) return "All members have written their checkpoints";
+        const failures = value.members.flatMap(({ name, error }) => (error === undefined ? [] : `${name}: ${error}`));
+        throw new Failure({
+          status: 200,
+          code: "checkpoints_missing",
+          title: "not all members have written their checkpoints",
+          detail: `no checkpoints from ${failures.join("; ")}`,
+          definite: true,
+        });
       }}
     >
       <p>
@@ -414,11 +439,10 @@ function Checkpoints(): JSX.Element {
 }
 
 /** A plain link: the browser saves the file while it arrives. */
-function Backup(): JSX.Element {
-  const permission = allows("clusterOperate");
-  if (!permission.allowed) {
+function Backup({ hasLeader }: { hasLeader: boolean }): JSX.Element {
+  if (!allows("clusterOperate").allowed || !hasLeader) {
     return (
-      <Button icon="download" needs="clusterOperate">
+      <Button icon="download" needs="clusterOperate" why="A backup needs a leader">
         Download a backup
       </Button>
     );
@@ -453,7 +477,7 @@ function Shards({ groups }: { groups: readonly Group[] }): JSX.Element {
             <td class="number">{group.term}</td>
             <td class="number wide-only">{count(group.appliedIndex)}</td>
             {names.map((name) => {
-              const lag = group.peers?.find((peer) => peer.name === name)?.lag;
+              const lag = group.peers?.find((peer) => peer.name === name && peer.match > 0)?.lag;
               return (
                 <td key={name} class="number wide-only">
                   {lag == null ? (

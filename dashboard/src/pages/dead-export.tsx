@@ -66,7 +66,7 @@ export function Export({
       Export
     </Button>
   ) : (
-    <Button icon="close" onClick={stop}>
+    <Button key="stop" icon="close" onClick={stop}>
       Stop the export ({count(progress)} read)
     </Button>
   );

@@ -2,14 +2,14 @@
 import type { JSX } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
 
-import { isAllTenants, tenantsQuery } from "../access";
-import { capital, count, plural } from "../format";
+import { isAllTenants, permissionFor, tenantsQuery } from "../access";
+import { bytes, capital, count, plural } from "../format";
 import { type Chosen, chosenIn, conditionsOf, readsPayloads } from "../filters";
 import { read } from "../http";
 import { errorText } from "../life";
 import { inTenant, place, to } from "../router";
 import { useResource } from "../resource";
-import type { DeadGroup, DeadGroups } from "../types";
+import type { DeadGroup, DeadGroups, UsageReport } from "../types";
 import { Button, Empty, Failed, Loading, Table, Time } from "../ui/basics";
 import { StateTabs } from "../ui/list";
 import { deleteDead, redriveTasks } from "./bulk-actions";
@@ -23,8 +23,7 @@ const GROUPS_MAX = 100;
 const KINDS = {
   DEAD: {
     noun: "dead letter",
-    meaning:
-      "A task comes here when all its attempts have failed. It waits for a week by default, and you can redrive it when the cause is repaired.",
+    meaning: "A task comes here when all its attempts have failed. By default it stays until it is redriven or purged.",
   },
   FAILED: { noun: "failed task", meaning: "A task comes here when its worker ends it without a retry." },
 };
@@ -127,6 +126,10 @@ function Grouped({ state, chosen, onLoad }: Scope & { onLoad: (isEmpty: boolean)
                   {plural(total, noun)} in {plural(groups.length, "group")}
                   {isPartial && " so far: the search stopped at its limit"}
                 </h2>
+                <span class="fine">
+                  The oldest ended <Time at={Math.min(...groups.map((group) => Date.parse(group.firstAt)))} />.{" "}
+                  {state === "DEAD" && <Size queues={chosen.command} />}
+                </span>
               </header>
               <Groups state={state} groups={groups} chosen={chosen} />
               {hasMore && (
@@ -140,6 +143,25 @@ function Grouped({ state, chosen, onLoad }: Scope & { onLoad: (isEmpty: boolean)
         </section>
       )}
     </>
+  );
+}
+
+/** The disk space of all dead letters of `queues`. The server has no figure for other filters. */
+function Size({ queues }: { queues: readonly string[] | undefined }): JSX.Element | null {
+  const { value } = useResource(
+    "usage",
+    async (signal) => (await read<UsageReport>("v1/codeq/usage", tenantsQuery(), signal)).value.tenants,
+    EVERY_MS,
+  );
+  const rows = (value ?? [])
+    .flatMap((tenant) => tenant.rows)
+    .filter(({ kind, command = "" }) => kind === "deadLetters" && queues?.includes(command) !== false);
+  if (rows.length === 0) return null;
+  return (
+    <span class="long">
+      All dead letters{queues !== undefined && ` of ${queues.join(", ")}`} take{" "}
+      {bytes(rows.reduce((sum, row) => sum + row.diskBytes, 0))} of disk space.
+    </span>
   );
 }
 
@@ -162,19 +184,22 @@ function Groups({ groups, state, chosen }: Scope & { groups: readonly DeadGroup[
         // If the page shows one variant, the fingerprint of its group would select the others too.
         const fingerprint = (groups.length === 1 ? chosen.fingerprint : undefined) ?? [group.fingerprint];
         const filter: Chosen = { ...chosen, command: [group.command], fingerprint };
+        const error =
+          errorText(group.title ?? group.errorSummary ?? group.error) ||
+          (permissionFor("viewPayloads").allowed ? "No error message" : "Hidden error");
         const tenant = isAllTenants() ? group.tenantId : undefined;
         return (
           <tr key={`${group.tenantId} ${group.command} ${group.fingerprint}`}>
             <th scope="row" class="error">
-              <a href={to(["tasks"], { state, ...filter, tenant })}>
-                {errorText(group.title ?? group.errorSummary ?? group.error) || "No error message"}
-              </a>
+              <a href={to(["tasks"], { state, ...filter, tenant })}>{error}</a>
               {group.location !== undefined && (
                 <small>
                   in <code>{group.location}</code>
                 </small>
               )}
-              <small class="narrow-only">{group.command}</small>
+              <small class="narrow-only">
+                {group.command}, first <Time at={group.firstAt} />
+              </small>
               <Variants
                 group={group}
                 addressOf={(variant) => to(["dead"], { state, ...filter, fingerprint: variant, tenant })}
@@ -202,7 +227,9 @@ function Groups({ groups, state, chosen }: Scope & { groups: readonly DeadGroup[
                 needs="operate"
                 icon="retry"
                 label="Redrive"
-                onClick={() => redriveTasks(`${plural(group.count, "task")} of ${group.command}`, filter, [state])}
+                onClick={() =>
+                  redriveTasks(`${plural(group.count, "task")} of ${group.command}`, filter, [state], error)
+                }
               >
                 <span class="wide-only">Redrive</span>
               </Button>

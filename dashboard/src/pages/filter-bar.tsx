@@ -12,7 +12,7 @@ import { QueueNames } from "./queue-actions";
 const TYPING_MS = 400;
 
 const whyNot = (filter: FilterInput): string | undefined =>
-  filter.readsPayloads === true ? refusalOf("viewPayloads") : undefined;
+  filter.readsPayloads === true || filter.readsErrors === true ? refusalOf("viewPayloads") : undefined;
 
 export function FilterBar({
   chosen,
@@ -118,7 +118,7 @@ export function FilterField({
       <input
         {...(isTime ? { type: "datetime-local" as const, step: 1 } : { type: "text" as const })}
         value={text}
-        placeholder={why === undefined ? placeholder : "Payloads are hidden"}
+        placeholder={why === undefined ? placeholder : "Hidden"}
         disabled={why !== undefined}
         spellcheck={false}
         autocomplete="off"

@@ -2,22 +2,21 @@
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
-import { perSecond, statesText } from "../format";
-import { problemOf, read, request } from "../http";
+import { statesText } from "../format";
+import { read } from "../http";
 import { subscribe } from "../live";
 import { place } from "../router";
 import { useResource } from "../resource";
 import type { OperationKind } from "../names";
 import type { Operation, OperationPage } from "../types";
-import { Badge, Button, Command, Empty, Failed, Loading, Table, Time, tenantFlags } from "../ui/basics";
-import { Obstacles, Progress, StopButton } from "../ui/bulk";
+import { Badge, Command, Empty, Failed, Loading, Table, Time, tenantFlags } from "../ui/basics";
+import { Obstacles, Progress, StopOrResume, scopeText } from "../ui/bulk";
 import { PAGE_ROWS, Pager } from "../ui/list";
-import { notify } from "../ui/notices";
 
 const KINDS: Record<OperationKind, { text: string; done: string }> = {
   "dlq.redrive": { text: "Redrive dead letters", done: "redriven" },
   "dlq.purge": { text: "Delete dead letters", done: "deleted" },
-  "queue.purge": { text: "Delete ready and delayed tasks", done: "deleted" },
+  "queue.purge": { text: "Purge a queue", done: "deleted" },
   "tasks.cancel": { text: "Cancel tasks", done: "cancelled" },
 };
 
@@ -36,13 +35,14 @@ export function Operations(): JSX.Element {
   const cursor = place.value.query.get("cursor") ?? "";
   const page = useResource(
     cursor,
-    async (signal) => (await read<OperationPage>("v1/codeq/operations", { limit: PAGE_ROWS, cursor }, signal)).value,
+    // A dry run only counts. Every bulk dialog makes one.
+    async (signal) =>
+      (await read<OperationPage>("v1/codeq/operations", { dryRun: false, limit: PAGE_ROWS, cursor }, signal)).value,
     10_000,
   );
   const { reload } = page;
   useEffect(() => subscribe("operation", reload), [reload]);
-  // A dry run only counts. Every bulk dialog makes one.
-  const operations = page.value?.operations.filter((operation) => !operation.dryRun);
+  const operations = page.value?.operations;
   return (
     <>
       <div class="title">
@@ -93,7 +93,7 @@ function List({ operations, reload }: { operations: readonly Operation[]; reload
         <tr key={operation.operationId}>
           <th scope="row">
             {wordsOf(operation).text}
-            <small class="filter">{filterText(operation)}</small>
+            <small class="filter long">{scopeText(operation)}</small>
             <div class="filter fine narrow-only">
               <Obstacles operation={operation} />
             </div>
@@ -109,41 +109,10 @@ function List({ operations, reload }: { operations: readonly Operation[]; reload
           </td>
           <td class="wide-only">{operation.startedBy}</td>
           <td class="number small">
-            {operation.state === "RUNNING" && <StopButton operation={operation} onStopped={reload} />}
-            {operation.state === "STOPPED" && (
-              <Button needs="operate" onClick={() => resume(operation, reload)}>
-                Resume
-              </Button>
-            )}
+            {["RUNNING", "STOPPED"].includes(operation.state) && <StopOrResume operation={operation} then={reload} />}
           </td>
         </tr>
       ))}
     </Table>
   );
-}
-
-async function resume(operation: Operation, then: () => void): Promise<void> {
-  try {
-    await request("POST", `v1/codeq/operations/${operation.operationId}/resume`);
-  } catch (error) {
-    notify(problemOf(error).detail, "bad");
-  }
-  then();
-}
-
-/** What the operation covers, as the request said. */
-function filterText({ request: sent }: Operation): string {
-  if (sent === null) return "all";
-  const { filter, command, ratePerSecond } = sent as {
-    filter?: Record<string, unknown>;
-    command?: string;
-    ratePerSecond?: number;
-  };
-  const parts = Object.entries(filter ?? {}).map(
-    ([name, value]) => `${name} ${Array.isArray(value) && value.length > 3 ? `(${value.length})` : String(value)}`,
-  );
-  if (command !== undefined) parts.unshift(command);
-  if (parts.length === 0) parts.push("all");
-  if (ratePerSecond !== undefined) parts.push(`at most ${perSecond(ratePerSecond)}/s`);
-  return parts.join(" · ");
 }

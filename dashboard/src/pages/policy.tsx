@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { readsPolicies, shownTenant } from "../access";
+import { shownTenant } from "../access";
 import { backoffText, count, secondsIn, timeText } from "../format";
 import { read, readCluster, request } from "../http";
 import { allows } from "../live";
@@ -23,6 +23,12 @@ interface Rule {
   general?: string;
   /** Setting that decides without a value. */
   setting?: string;
+  /** What applies if the setting has no value either. */
+  otherwise?: string;
+  /** Member whose value applies if it is longer than the setting. */
+  least?: string;
+  /** Member whose value applies if it is shorter than the setting. */
+  most?: string;
   options?: readonly string[];
   hint?: string;
   /** `usesOf` tells how much of this limit is in use. */
@@ -67,15 +73,25 @@ const GROUPS: readonly { title: string; rules: readonly Rule[] }[] = [
         hint: "Also the most that a task can ask for",
       }),
       rule("backoff.policy", "Backoff", "backoff", "text", { setting: "queue.backoff.policy", options }),
-      rule("backoff.baseSeconds", "First delay", "backoff-base", "seconds", { setting: "queue.backoff.base" }),
-      rule("backoff.maxSeconds", "Longest delay", "backoff-max", "seconds", { setting: "queue.backoff.max" }),
+      rule("backoff.baseSeconds", "First delay", "backoff-base", "seconds", {
+        setting: "queue.backoff.base",
+        most: "backoff.maxSeconds",
+      }),
+      rule("backoff.maxSeconds", "Longest delay", "backoff-max", "seconds", {
+        setting: "queue.backoff.max",
+        least: "backoff.baseSeconds",
+      }),
       rule("maxRunSeconds", "Longest attempt", "max-run", "seconds"),
     ],
   },
   {
     title: "Leases",
     rules: [
-      rule("lease.defaultSeconds", "Lease", "lease", "seconds", { setting: "queue.lease.default" }),
+      rule("lease.defaultSeconds", "Lease", "lease", "seconds", {
+        setting: "queue.lease.default",
+        least: "lease.minSeconds",
+        most: "lease.maxSeconds",
+      }),
       rule("lease.minSeconds", "Shortest lease", "lease-min", "seconds", { setting: "queue.lease.min" }),
       rule("lease.maxSeconds", "Longest lease", "lease-max", "seconds", { setting: "queue.lease.max" }),
     ],
@@ -95,6 +111,7 @@ const GROUPS: readonly { title: string; rules: readonly Rule[] }[] = [
       rule("retention.deadLetteredSeconds", "Keep dead", "retention-dead", "seconds", {
         general,
         setting: "queue.retention.deadLettered",
+        otherwise: "until redriven or purged",
       }),
       rule("idempotencyWindowSeconds", "Keep idempotency keys", "idempotency-window", "seconds", {
         setting: "queue.idempotencyWindow",
@@ -164,6 +181,33 @@ function adviceFor({ kind, label }: Rule, text: string): string | undefined {
   return undefined;
 }
 
+/** The value that applies to a rule without one of its own, and its origin. */
+function inherited(
+  one: Rule,
+  texts: Texts,
+  settings: Loaded["settings"],
+): { value?: string | undefined; origin?: string } {
+  const [general = "", least = "", most = ""] = [one.general, one.least, one.most].map((path) => texts[path ?? ""]);
+  if (general !== "") return { value: general, origin: "policy" };
+  const setting = settings.find(({ name }) => name === one.setting);
+  if (setting === undefined) return {};
+  if (secondsIn(least) > secondsIn(setting.value)) return { value: least, origin: "policy" };
+  if (most !== "" && secondsIn(most) < secondsIn(setting.value)) return { value: most, origin: "policy" };
+  return { value: setting.value === "unset" ? one.otherwise : setting.value, origin: setting.origin };
+}
+
+/** The server needs a burst with each rate. As in the command line, the default is the claims of one second. */
+function withBursts(texts: Texts): Texts {
+  const bursts = ["", "PerKey"].map((key): [string, string] => {
+    const [burst, perMinute = "", interval = ""] = ["claimBurst", "claimsPerMinute", "claimIntervalSeconds"].map(
+      (name) => texts[`limits.${name}${key}`],
+    );
+    const fallback = perMinute + interval === "" ? "" : String(Math.max(1, Math.ceil(Number(perMinute) / 60)));
+    return [`limits.claimBurst${key}`, first(burst) ?? fallback];
+  });
+  return { ...texts, ...Object.fromEntries(bursts) };
+}
+
 /** Puts the texts of `rules` into a policy, whose other members stay. */
 function withTexts(policy: TopicPolicy, rules: readonly Rule[], texts: Texts): object {
   const changed = structuredClone(policy) as Record<string, object | Value | undefined>;
@@ -202,7 +246,7 @@ export function usesOf(policy: TopicPolicy, queue: Queue): Use[] {
 const address = (queue: string): string => `v1/codeq/admin/topics/${encodeURIComponent(queue)}`;
 
 /** Reads the policy of a queue as a list, because browsers log a missing one as an error. */
-async function readTopic(queue: string, signal: AbortSignal): Promise<Topic | undefined> {
+async function readTopic(queue: string, signal?: AbortSignal): Promise<Topic | undefined> {
   const { value } = await read<TopicPage>("v1/codeq/admin/topics", { prefix: queue, limit: 1 }, signal);
   return value.topics.find((topic) => topic.topicName === queue);
 }
@@ -222,7 +266,7 @@ export function usePolicy(queue: string): Resource<Loaded> {
   return useResource(
     queue,
     async (signal) => {
-      const isHidden = !(await readsPolicies(signal));
+      const isHidden = !allows("inspect").allowed;
       const [topic, settings] = await Promise.all([
         isHidden ? undefined : readTopic(queue, signal),
         allows("clusterView").allowed ? readCluster<Settings>("settings", {}, signal) : undefined,
@@ -262,9 +306,7 @@ export function Limits({ queue, policy }: PanelProps): JSX.Element {
           </p>
         ))}
         {policy.value !== undefined && uses.length === 0 && others.length === 0 && (
-          <p class="none">
-            {policy.value.isHidden ? "Only administrators and viewers see them" : "This queue has no limits"}
-          </p>
+          <p class="none">{policy.value.isHidden ? "Your token does not show them" : "This queue has no limits"}</p>
         )}
       </div>
     </Panel>
@@ -280,12 +322,9 @@ export function Rules({ queue, policy }: PanelProps): JSX.Element {
       aside={
         <span class="small">
           <Button
-            needs="operate"
+            needs="administer"
             why={loaded === undefined ? "The policy is not loaded" : undefined}
-            onClick={() => {
-              if (loaded !== undefined)
-                openDialog(() => <Edit queue={queue.command} {...loaded} then={policy.reload} />);
-            }}
+            onClick={() => editPolicy({ queue: queue.command, settings: loaded?.settings ?? [], then: policy.reload })}
           >
             Edit policy
           </Button>
@@ -304,15 +343,15 @@ function RuleList({ queue, topic, settings }: Loaded & { queue: Queue }): JSX.El
     <div class="body wide-facts">
       <Facts>
         {RULES.filter((one) => !LIMITS.includes(one) && one.kind !== "flag").map((one) => {
-          const own = first(texts[one.path], texts[one.general ?? ""]);
+          const own = first(texts[one.path]);
           const setting = settings.find(({ name }) => name === one.setting);
-          const value = first(own, setting?.value);
+          const { value, origin } =
+            own === undefined ? inherited(one, texts, settings) : { value: own, origin: "policy" };
           return (
             value !== undefined &&
             one.path !== general && (
               <Fact key={one.path} name={one.label} tip={setting && `${setting.meaning}\n${setting.name}`}>
-                {one.options === undefined ? value : backoffText(value)}{" "}
-                <small>{own === undefined ? setting?.origin : "policy"}</small>
+                {one.options === undefined ? value : backoffText(value)} <small>{origin}</small>
               </Fact>
             )
           );
@@ -327,27 +366,40 @@ function RuleList({ queue, topic, settings }: Loaded & { queue: Queue }): JSX.El
   );
 }
 
-function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: () => void }): JSX.Element {
+interface EditProps {
+  queue: string;
+  settings: Loaded["settings"];
+  then: () => void;
+}
+
+/** Opens the form that changes the current version of a policy. */
+async function editPolicy(props: EditProps): Promise<void> {
+  const topic = await readTopic(props.queue);
+  openDialog(() => <Edit {...props} topic={topic} />);
+}
+
+function Edit({ queue, topic, settings, then }: EditProps & Pick<Loaded, "topic">): JSX.Element {
   const known = topic?.policy ?? {};
-  const settingOf = (one: Rule): string | undefined => settings.find(({ name }) => name === one.setting)?.value;
   const before = textsOf(known);
-  const [texts, setTexts] = useState(before);
+  const [typed, setTyped] = useState(before);
+  const texts = withBursts(typed);
   const changed = RULES.filter((one) => texts[one.path] !== before[one.path]);
   const advice = first(...changed.map((one) => adviceFor(one, texts[one.path] ?? "")));
   const none = { limit: "none", interval: "none", count: "none", seconds: "0s", text: "", numbers: "", flag: "" };
   const flags = changed.map((one) => ` ${one.flag} ${quoted(first(texts[one.path]) ?? none[one.kind])}`);
   // No flag removes the priorities or `spread`.
   const hasCommand = !changed.some((one) => ["numbers", "flag"].includes(one.kind) && texts[one.path] === "");
-  const placeholder = (one: Rule): string => {
-    const setting = settingOf(one) ?? (LIMITS.includes(one) ? "No limit" : "");
+  const placeholder = (one: Rule, others: Texts): string => {
+    const setting = inherited(one, others, settings).value ?? (LIMITS.includes(one) ? "No limit" : "");
     return one.options === undefined || setting === "" ? setting : `${setting} (setting)`;
   };
-  const shown = (one: Rule, text: string | undefined): string => first(text, placeholder(one)) ?? "no value";
+  const shown = (one: Rule, all: Texts): string => first(all[one.path], placeholder(one, all)) ?? "no value";
   return (
     <ActionDialog
       title={`Policy of ${queue}`}
       action="Save"
       isWide
+      reopen={() => editPolicy({ queue, settings, then })}
       why={advice ?? (changed.length === 0 ? "Nothing has changed" : undefined)}
       command={hasCommand ? `codeq queue policy set ${quoted(queue)}${flags.join("")}${tenantFlags()}` : undefined}
       act={async () => {
@@ -367,10 +419,12 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
                 type={one.kind === "limit" || one.kind === "count" ? "number" : "text"}
                 min={1}
                 options={one.options}
+                name={one.path}
                 hint={one.hint}
-                value={texts[one.path] ?? ""}
-                placeholder={placeholder(one)}
-                onInput={(text) => setTexts({ ...texts, [one.path]: text })}
+                error={changed.includes(one) ? adviceFor(one, texts[one.path] ?? "") : undefined}
+                value={typed[one.path] ?? ""}
+                placeholder={first(texts[one.path]) ?? placeholder(one, texts)}
+                onInput={(text) => setTyped({ ...typed, [one.path]: text })}
               />
             ))}
           </div>
@@ -381,7 +435,7 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
           <Facts>
             {changed.map((one) => (
               <Fact key={one.path} name={one.label}>
-                <del>{shown(one, before[one.path])}</del> → <ins>{shown(one, texts[one.path])}</ins>
+                <del>{shown(one, before)}</del> → <ins>{shown(one, texts)}</ins>
               </Fact>
             ))}
           </Facts>
@@ -390,7 +444,7 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
       {topic !== undefined && (
         <Button
           icon="trash"
-          needs="operate"
+          needs="administer"
           onClick={() => openDialog(() => <Drop queue={queue} topic={topic} then={then} />)}
         >
           Delete the policy

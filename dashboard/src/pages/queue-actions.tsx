@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { queuesNamed } from "../access";
 import { plural } from "../format";
 import { randomId, read, request } from "../http";
+import { memberText } from "../json";
 import { useResource } from "../resource";
 import { go, to } from "../router";
 import { notCopied, optionFlags, optionTexts, optionsOf } from "../task-options";
@@ -41,9 +42,10 @@ function Pause({ name, then }: { name: string; then: () => void }): JSX.Element 
       }}
     >
       <p>Workers receive no more tasks from this queue. Leased tasks continue, and producers can still create tasks.</p>
-      <Field label="Reason" value={reason} onInput={setReason} placeholder="Shown with the queue" />
+      <Field label="Reason" name="reason" value={reason} onInput={setReason} placeholder="Shown with the queue" />
       <Field
         label="Resume after (minutes)"
+        name="durationSeconds"
         type="number"
         min={1}
         max={43_200}
@@ -118,7 +120,7 @@ export function QueueNames({ id, text }: { id: string; text: string }): JSX.Elem
 export function QueueField({ value, onInput }: { value: string; onInput: (value: string) => void }): JSX.Element {
   return (
     <>
-      <Field label="Queue" value={value} onInput={onInput} list="queue-names" required />
+      <Field label="Queue" name="command" value={value} onInput={onInput} list="queue-names" required />
       <QueueNames id="queue-names" text={value} />
     </>
   );
@@ -134,26 +136,45 @@ export function mistakeIn(text: string): string | undefined {
   }
 }
 
-interface PayloadProps {
+interface InputProps {
   value: string;
   onInput: (value: string) => void;
-  rows?: number;
+  name?: string;
 }
 
-export function PayloadField({ value, onInput, rows = 7 }: PayloadProps): JSX.Element {
+export function PriorityField(props: InputProps): JSX.Element {
+  return (
+    <Field
+      label="Priority"
+      name="priority"
+      type="number"
+      min={0}
+      max={9}
+      hint="9 is claimed first"
+      required
+      {...props}
+    />
+  );
+}
+
+export function PayloadField({
+  value,
+  onInput,
+  name = "payload",
+  rows = 7,
+}: InputProps & { rows?: number }): JSX.Element {
   // An unchanged payload keeps its bytes.
   const [original] = useState(() => ({ value, shown: withLetters(value) }));
   return (
-    <label class="field">
-      <span>Payload (JSON)</span>
-      <textarea
-        rows={rows}
-        spellcheck={false}
-        value={value === original.value ? original.shown : value}
-        onInput={({ currentTarget: { value: typed } }) => onInput(typed === original.shown ? original.value : typed)}
-      />
-      <small>{mistakeIn(value) ?? plural(new Blob([value]).size, "byte")}</small>
-    </label>
+    <Field
+      label="Payload (JSON)"
+      name={name}
+      rows={rows}
+      value={value === original.value ? original.shown : value}
+      onInput={(typed) => onInput(typed === original.shown ? original.value : typed)}
+      hint={plural(new Blob([value]).size, "byte")}
+      error={mistakeIn(value)}
+    />
   );
 }
 
@@ -200,18 +221,25 @@ function NewTask({ draft }: { draft: Draft }): JSX.Element {
       <QueueField value={command} onInput={setCommand} />
       <PayloadField value={payload} onInput={setPayload} />
       <div class="pair">
+        <PriorityField value={priority} onInput={setPriority} />
         <Field
-          label="Priority"
+          label="Delay (seconds)"
+          name="delaySeconds"
           type="number"
           min={0}
-          max={9}
-          value={priority}
-          onInput={setPriority}
-          hint="9 is claimed first"
-          required
+          value={delay}
+          onInput={setDelay}
+          placeholder="0"
         />
-        <Field label="Delay (seconds)" type="number" min={0} value={delay} onInput={setDelay} placeholder="0" />
-        <Field label="Attempts" type="number" min={1} value={attempts} onInput={setAttempts} placeholder="Default" />
+        <Field
+          label="Attempts"
+          name="maxAttempts"
+          type="number"
+          min={1}
+          value={attempts}
+          onInput={setAttempts}
+          placeholder="Default"
+        />
       </div>
       {draft.original !== undefined && (
         <CopiedOptions original={draft.original} isKept={keepsOptions} onChange={setKeepsOptions} />
@@ -252,24 +280,35 @@ function CopiedOptions({ original, isKept, onChange }: CopiedProps): JSX.Element
   );
 }
 
-/** Opens the form that changes a task that waits, or a dead letter. */
-export function editTask(task: Task, payload: string, then: () => void): void {
-  openDialog(() => <EditTask task={task} payload={payload} then={then} />);
+/** The server changes a failed or cancelled task only while it redrives it. */
+export const isEditedByRedrive = ({ state }: Task): boolean => state === "FAILED" || state === "CANCELLED";
+
+/** Opens the form that changes the current version of a task. */
+export async function editTask(id: string, then: () => void): Promise<void> {
+  const { value, text, version } = await read<Task>(`v1/codeq/tasks/${id}`);
+  openDialog(() => <EditTask task={value} payload={memberText(text, "payload") ?? ""} version={version} then={then} />);
 }
 
-function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: () => void }): JSX.Element {
+interface EditProps {
+  task: Task;
+  payload: string;
+  version: number | undefined;
+  then: () => void;
+}
+
+function EditTask({ task, version, then, ...rest }: EditProps): JSX.Element {
+  const redrives = isEditedByRedrive(task);
   const [payload, setPayload] = useState(rest.payload);
   const [priority, setPriority] = useState(String(task.priority ?? 0));
   const [delay, setDelay] = useState("");
   const [attempts, setAttempts] = useState(String(task.maxAttempts));
-  const waits = task.state !== "DEAD";
+  const waits = task.state !== "DEAD" && !redrives;
   const mistake = mistakeIn(payload);
   const isNew = payload !== rest.payload;
   const [choice, setChoice] = useState<boolean | undefined>();
   const hasSteps = task.savedState !== undefined;
   const clears = choice ?? isNew;
   const savedState = hasSteps && (clears || isNew) ? (clears ? "clear" : "keep") : undefined;
-  // Only what has changed: the rest may have changed meanwhile.
   const changes = {
     savedState,
     ...(priority === String(task.priority ?? 0) ? {} : { priority: Number(priority) }),
@@ -286,12 +325,14 @@ function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: 
   return (
     <ActionDialog
       title="Edit this task"
-      action="Save"
+      action={redrives ? "Save and redrive" : "Save"}
+      reopen={() => editTask(task.id, then)}
       why={mistake !== undefined ? "The payload is not valid JSON" : flags === "" ? "Nothing has changed" : undefined}
-      command={`codeq task edit ${task.id}${flags}${tenantFlags()}`}
+      command={`codeq task ${redrives ? "redrive" : "edit"} ${task.id}${flags}${tenantFlags()}`}
       act={async () => {
         const rest = JSON.stringify(changes).slice(1);
-        await request<Task>("PATCH", `v1/codeq/tasks/${task.id}`, {
+        await request<Task>(redrives ? "POST" : "PATCH", `v1/codeq/tasks/${task.id}${redrives ? "/redrive" : ""}`, {
+          version,
           body: isNew ? `{"payload":${payload}${rest === "}" ? "" : ","}${rest}` : changes,
         });
         then();
@@ -304,9 +345,10 @@ function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: 
       <div class="pair">
         {waits && (
           <>
-            <Field label="Priority" type="number" min={0} max={9} value={priority} onInput={setPriority} required />
+            <PriorityField value={priority} onInput={setPriority} />
             <Field
               label="Ready in (seconds)"
+              name="delaySeconds"
               type="number"
               min={0}
               value={delay}
@@ -315,7 +357,17 @@ function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: 
             />
           </>
         )}
-        <Field label="Attempts" type="number" min={1} value={attempts} onInput={setAttempts} required />
+        {!redrives && (
+          <Field
+            label="Attempts"
+            name="maxAttempts"
+            type="number"
+            min={1}
+            value={attempts}
+            onInput={setAttempts}
+            required
+          />
+        )}
       </div>
     </ActionDialog>
   );

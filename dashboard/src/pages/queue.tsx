@@ -62,7 +62,7 @@ export function QueueDetail({ name }: { name: string }): JSX.Element {
         <Button
           icon="trash"
           needs="delete"
-          onClick={() => deleteWaiting(`the ready and delayed tasks of ${name}`, name, {})}
+          onClick={() => deleteWaiting(`the waiting, delayed and ready tasks of ${name}`, name, {})}
         >
           Purge
         </Button>

@@ -2,16 +2,17 @@
 import type { JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 
-import { isAllTenants, readsPolicies } from "../access";
+import { isAllTenants } from "../access";
 import { count, perSecond, plural, waited } from "../format";
 import { includesChanges, read, readPages } from "../http";
-import { columns, now, server, subscribe } from "../live";
+import { allows, columns, now, server, subscribe } from "../live";
 import { place, setQuery, to } from "../router";
 import { useResource } from "../resource";
 import type { Queue, QueuePage, TopicPage, TopicPolicy } from "../types";
 import { Badge, Button, Choice, Command, Empty, Failed, Loading, Quantity, Region, tenantFlags } from "../ui/basics";
 import { PAGE_ROWS, Pager, SortHeader } from "../ui/list";
 import { Priorities, Spark } from "../ui/spark";
+import { FilterField } from "./filter-bar";
 import { type Use, usesOf } from "./policy";
 import { QueueDetail } from "./queue";
 import { pauseOrResume } from "./queue-actions";
@@ -77,7 +78,7 @@ function usePolicies(): Policies | undefined {
   const { value } = useResource(
     "policies",
     async (signal) =>
-      (await readsPolicies(signal))
+      allows("inspect").allowed
         ? readPages<TopicPage>("v1/codeq/admin/topics", { limit: POLICIES_PAGE }, signal)
         : undefined,
     RELOAD_MS,
@@ -137,7 +138,7 @@ function QueueList(): JSX.Element {
         )}
       </div>
       <div class="bar">
-        <Search value={search} />
+        <FilterField name="search" label="Name contains" placeholder="Any" value={search} />
         <Choice
           label="Show"
           value={shown}
@@ -221,27 +222,6 @@ function QueueList(): JSX.Element {
         </section>
       )}
     </>
-  );
-}
-
-const TYPING_MS = 250;
-
-function Search({ value }: { value: string }): JSX.Element {
-  const [text, setText] = useState(value);
-  useEffect(() => {
-    if (text === value) return;
-    const timer = setTimeout(() => setQuery({ search: text, cursor: undefined }, "replace"), TYPING_MS);
-    return () => clearTimeout(timer);
-  }, [text, value]);
-  return (
-    <input
-      type="search"
-      class="search"
-      aria-label="Find queues by a part of their name"
-      placeholder="Find by name"
-      value={text}
-      onInput={(event) => setText(event.currentTarget.value)}
-    />
   );
 }
 

@@ -4,14 +4,14 @@ import { useState } from "preact/hooks";
 
 import { shownTenant } from "../access";
 import { secondsIn, timeText } from "../format";
-import { Failure, problemOf, randomId, read, request } from "../http";
+import { randomId, read, request } from "../http";
 import { memberText } from "../json";
 import { go, to } from "../router";
 import type { Schedule, Task } from "../types";
 import { Button, Choice, tenantFlags, quoted } from "../ui/basics";
 import { ActionDialog, Field, openDialog } from "../ui/dialog";
 import { cronText } from "../when";
-import { PayloadField, QueueField, mistakeIn } from "./queue-actions";
+import { PayloadField, PriorityField, QueueField, mistakeIn } from "./queue-actions";
 
 type Name = Pick<Schedule, "command" | "name">;
 
@@ -113,9 +113,12 @@ export function createSchedule(command: string): void {
   openDialog(() => <Edit command={command} />);
 }
 
-/** Opens the form that changes a schedule. `task` is the text of its member `task`. */
-export function editSchedule(schedule: Schedule, task: string, then: () => void): void {
-  openDialog(() => <Edit command={schedule.command} schedule={schedule} task={task} then={then} />);
+/** Opens the form that changes the current version of a schedule. */
+export async function editSchedule(name: Name, then: () => void): Promise<void> {
+  const { value, text } = await read<Schedule>(routeOf(name));
+  openDialog(() => (
+    <Edit command={name.command} schedule={value} task={memberText(text, "task") ?? "{}"} then={then} />
+  ));
 }
 
 const KINDS = [
@@ -148,6 +151,7 @@ interface EditProps {
   command: string;
   /** Absent: a new one. */
   schedule?: Schedule;
+  /** The text of its member `task`. */
   task?: string;
   then?: () => void;
 }
@@ -198,6 +202,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
       title={schedule === undefined ? "New schedule" : `Edit ${schedule.name}`}
       action={schedule === undefined ? "Create" : "Save"}
       why={why}
+      reopen={schedule && then && (() => editSchedule(schedule, then))}
       // The dialog does not translate the other members into flags.
       command={
         others.length > 0
@@ -205,7 +210,6 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
           : `${commandOf("set", { command, name })} ${quoted(payload)}${flags}${tenantFlags()}`
       }
       act={async () => {
-        if (schedule === undefined) await refuseKnown({ command, name });
         // Payload and other members go out as they were written: large numbers keep their digits.
         const members = [
           `"payload":${payload}`,
@@ -218,7 +222,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
         const set = Object.entries({ overlap: overlap === "skip" ? overlap : "", batch, startAt, endAt });
         const fields = { ...rule, timeZone, missed, ...Object.fromEntries(set.filter(([, value]) => value !== "")) };
         const body = `{"task":{${members.join()}},${JSON.stringify(fields).slice(1)}`;
-        await request<Schedule>("PUT", routeOf({ command, name }), { body });
+        await request<Schedule>("PUT", routeOf({ command, name }), { body, version: schedule?.version ?? 0 });
         if (then === undefined) go(to(["schedules", command, name]));
         else then();
         return `${name} creates tasks in ${command}`;
@@ -228,7 +232,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
       {schedule === undefined && (
         <div class="pair">
           <QueueField value={command} onInput={setCommand} />
-          <Field label="Name" value={name} onInput={setName} placeholder="nightly" required />
+          <Field label="Name" name="name" value={name} onInput={setName} placeholder="nightly" required />
         </div>
       )}
       <div class="field">
@@ -239,12 +243,13 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
         <div class="pair">
           <Field
             label="Cron expression"
+            name="cron"
             value={cron}
             onInput={setCron}
             placeholder="30 2 * * 1-5"
             hint={cronText(cron) ?? "Minute, hour, day of the month, month, day of the week"}
           />
-          <Field label="Time zone" value={timeZone} onInput={setTimeZone} list="zones" />
+          <Field label="Time zone" name="timeZone" value={timeZone} onInput={setTimeZone} list="zones" />
           <datalist id="zones">
             {ZONES.map((zone) => (
               <option key={zone} value={zone} />
@@ -254,6 +259,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
       ) : (
         <Field
           label="Time between two runs"
+          name="intervalSeconds"
           value={every}
           onInput={setEvery}
           placeholder="15m"
@@ -275,35 +281,27 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
       <div class="pair">
         <Field
           label="Start"
+          name="startAt"
           value={startAt}
           onInput={setStartAt}
           placeholder="None"
           hint="As in 2030-01-31T08:00:00Z"
         />
-        <Field label="End" value={endAt} onInput={setEndAt} placeholder="Never" />
+        <Field label="End" name="endAt" value={endAt} onInput={setEndAt} placeholder="Never" />
       </div>
-      <PayloadField value={payload} onInput={setPayload} rows={5} />
+      <PayloadField name="task.payload" value={payload} onInput={setPayload} rows={5} />
       <div class="pair">
-        <Field label="Priority" type="number" min={0} max={9} value={priority} onInput={setPriority} />
-        <Field label="Attempts" type="number" min={1} value={attempts} onInput={setAttempts} placeholder="Default" />
+        <PriorityField name="task.priority" value={priority} onInput={setPriority} />
+        <Field
+          label="Attempts"
+          name="task.maxAttempts"
+          type="number"
+          min={1}
+          value={attempts}
+          onInput={setAttempts}
+          placeholder="Default"
+        />
       </div>
     </ActionDialog>
   );
-}
-
-/** The server would replace a schedule of the same name. */
-async function refuseKnown(of: Name): Promise<void> {
-  try {
-    await read<Schedule>(routeOf(of));
-  } catch (error) {
-    if (problemOf(error).code === "schedule_not_found") return;
-    throw error;
-  }
-  throw new Failure({
-    status: 409,
-    code: "schedule_exists",
-    title: "the name is taken",
-    detail: `${of.command} has a schedule with the name ${of.name}. Edit it, or choose another name`,
-    definite: true,
-  });
 }

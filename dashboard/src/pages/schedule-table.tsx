@@ -44,7 +44,7 @@ export function ScheduleTable(props: { loaded: Loaded; isOneQueue?: boolean; rel
         { name: "Runs", class: "wide-only" },
         { name: "Next run", class: "number" },
         { name: "Last run", class: "number wide-only" },
-        { name: "Tasks", class: "number roomy-only" },
+        { name: "Scheduled runs", class: "number roomy-only" },
         { name: <span class="hidden">Actions</span>, class: "wide-only" },
       ]}
     >

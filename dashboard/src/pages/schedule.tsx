@@ -101,7 +101,7 @@ async function batchesOf(tasks: TaskPage["tasks"], signal: AbortSignal): Promise
   return (await Promise.all(tasks.flatMap(({ batchId }) => batchId ?? []).map(batchOf))).flat();
 }
 
-function Actions({ schedule, task, reload }: Loaded & { reload: () => void }): JSX.Element {
+function Actions({ schedule, reload }: Loaded & { reload: () => void }): JSX.Element {
   return (
     <>
       <Button icon="retry" needs="produce" onClick={() => runSchedule(schedule)}>
@@ -114,7 +114,7 @@ function Actions({ schedule, task, reload }: Loaded & { reload: () => void }): J
       >
         {schedule.paused ? "Resume" : "Pause"}
       </Button>
-      <Button icon="edit" needs="produce" onClick={() => editSchedule(schedule, task, reload)}>
+      <Button icon="edit" needs="produce" onClick={() => editSchedule(schedule, reload)}>
         Edit
       </Button>
       <Button icon="trash" needs="produce" onClick={() => deleteSchedule(schedule, reload)}>
@@ -175,7 +175,9 @@ function Content({ schedule, task, tasks, batches }: Loaded): JSX.Element {
                   </Fact>
                 )}
                 <Fact name="Time zone">{timeZone}</Fact>
-                <Fact name="Runs so far">{count(schedule.runs)}</Fact>
+                <Fact name="Scheduled runs" tip="Without the runs on request">
+                  {count(schedule.runs)}
+                </Fact>
                 <Fact name="After an outage">{MISSED[schedule.missed]}</Fact>
                 {schedule.overlap !== undefined && <Fact name="Overlapping runs">Skipped</Fact>}
                 {schedule.batch === true && <Fact name="Batch">One for each run</Fact>}

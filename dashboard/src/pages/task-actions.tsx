@@ -4,14 +4,14 @@ import { useState } from "preact/hooks";
 
 import { refusalOf } from "../access";
 import { referenceIn } from "../format";
-import { problemOf, request } from "../http";
+import { request } from "../http";
 import { go, to } from "../router";
 import type { Task } from "../types";
 import { Button, quoted, tenantFlags } from "../ui/basics";
 import { ActionDialog, ClearSteps, Field, openDialog } from "../ui/dialog";
 import { notify } from "../ui/notices";
 import { repair } from "./batch-repairs";
-import { cloneTask, editTask } from "./queue-actions";
+import { cloneTask, editTask, isEditedByRedrive } from "./queue-actions";
 import { runNow } from "./task-selection";
 
 export function Actions({
@@ -36,13 +36,8 @@ export function Actions({
   const hasEnded = ["COMPLETED", "FAILED", "DEAD", "CANCELLED"].includes(task.state);
   const isDelayed = task.state === "DELAYED";
   const run = async (): Promise<void> => {
-    try {
-      await (isDelayed ? runNow(task) : redrive(task, {}));
-      notify("The task will run again");
-    } catch (error) {
-      notify(problemOf(error).detail, "bad");
-    }
-    reload();
+    await (isDelayed ? runNow(task) : redrive(task, {})).finally(reload);
+    notify("The task will run again");
   };
   const whyNot = {
     READY: "It is ready already",
@@ -65,14 +60,9 @@ export function Actions({
       </Button>
       <Button
         icon="edit"
-        needs="produce"
-        why={
-          refusalOf("viewPayloads") ??
-          (["READY", "DELAYED", "DEAD"].includes(task.state)
-            ? undefined
-            : "Only ready, delayed and dead tasks can be changed")
-        }
-        onClick={() => editTask(task, payload ?? "", reload)}
+        needs={isEditedByRedrive(task) ? "operate" : "produce"}
+        why={refusalOf("viewPayloads") ?? (task.state === "READY" ? undefined : whyNot)}
+        onClick={() => editTask(task.id, reload)}
       >
         Edit
       </Button>
@@ -115,7 +105,7 @@ function Cancel({ task, reload }: { task: Task; reload: () => void }): JSX.Eleme
           : "The worker learns of it with its next sign of life";
       }}
     >
-      <Field label="Reason" value={reason} onInput={setReason} placeholder="Stored with the task" />
+      <Field label="Reason" name="reason" value={reason} onInput={setReason} placeholder="Stored with the task" />
       {task.state === "LEASED" && (
         <label class="check">
           <input type="checkbox" checked={force} onChange={(event) => setForce(event.currentTarget.checked)} />

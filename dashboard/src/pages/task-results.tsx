@@ -12,6 +12,7 @@ import { type Search, useSearch } from "../search";
 import type { Task, TaskPage } from "../types";
 import { Button, Empty, Failed, Loading } from "../ui/basics";
 import { PAGE_ROWS, Pager } from "../ui/list";
+import { UNFINISHED } from "./bulk-actions";
 import { SelectionBar } from "./task-selection";
 import { TaskTable, hasStarted } from "./task-table";
 
@@ -21,7 +22,7 @@ const BY_END = ["FAILED", "DEAD", "CANCELLED"];
 const isByEnd = ({ state }: Chosen): boolean => state?.length === 1 && BY_END.includes(state[0] ?? "");
 
 /** The server lists waiting tasks only on request. */
-const ALL_STATES = ["WAITING", "DELAYED", "READY", "LEASED", "COMPLETED", ...BY_END];
+const ALL_STATES = [...UNFINISHED, "COMPLETED", ...BY_END];
 
 const EVERY_MS = 4000;
 
@@ -106,7 +107,8 @@ export function TaskResults({ tasks, empty }: { tasks: Tasks; empty: JSX.Element
   const key = place.value.query.toString();
   useEffect(() => setSelected(new Set()), [key]);
   // Selected tasks may have left the page since.
-  const ticked = page?.tasks.filter((task) => selected.has(task.id)) ?? [];
+  const started = page?.tasks.filter(hasStarted) ?? [];
+  const ticked = started.filter((task) => selected.has(task.id));
   const isUnfinished = page?.partial === true && page.tasks.length < PAGE_ROWS;
   return (
     <>
@@ -134,11 +136,12 @@ export function TaskResults({ tasks, empty }: { tasks: Tasks; empty: JSX.Element
           <Pager next={isUnfinished ? undefined : page.nextCursor} shown={page.tasks.length} what="tasks" />
         </section>
       )}
-      {ticked.length > 0 && page !== undefined && (
+      {ticked.length > 0 && (
         <SelectionBar
           tasks={ticked}
-          hasMore={page.nextCursor !== undefined && ticked.length === page.tasks.filter(hasStarted).length}
+          isWholePage={ticked.length === started.length}
           chosen={conditions}
+          selectPage={() => setSelected(new Set(started.map((task) => task.id)))}
           clear={() => setSelected(new Set())}
           reload={reload}
         />

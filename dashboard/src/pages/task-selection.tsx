@@ -9,23 +9,23 @@ import type { State } from "../names";
 import type { Task } from "../types";
 import { Button } from "../ui/basics";
 import { notify } from "../ui/notices";
-import { cancelTasks, deleteDead, deleteWaiting, redriveTasks, runDelayed } from "./bulk-actions";
+import { UNFINISHED, cancelTasks, deleteDead, deleteWaiting, redriveTasks, runDelayed } from "./bulk-actions";
 
 interface SelectionProps {
   tasks: readonly Task[];
-  /** The whole page is selected, and there are further pages. */
-  hasMore: boolean;
+  isWholePage: boolean;
   chosen: Chosen;
+  selectPage: () => void;
   clear: () => void;
   reload: () => void;
 }
 
-export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: SelectionProps): JSX.Element {
+export function SelectionBar({ tasks, isWholePage, chosen, selectPage, clear, reload }: SelectionProps): JSX.Element {
   const state = chosen.state?.length === 1 ? (chosen.state[0] ?? "") : "";
   const [wantsAll, setAll] = useState(false);
   // An unticked task ends the selection of all that match, and ticking it again does not bring it back.
-  const isAll = wantsAll && hasMore;
-  useLayoutEffect(() => setAll(false), [hasMore]);
+  const isAll = wantsAll && isWholePage;
+  useLayoutEffect(() => setAll((before) => before && isWholePage), [isWholePage]);
   const filter: Chosen = isAll ? chosen : { ids: tasks.map((task) => task.id) };
   const what = isAll ? "all matching tasks" : plural(tasks.length, "selected task");
   const queues = new Set(tasks.map((task) => task.command));
@@ -42,7 +42,9 @@ export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: Selectio
       : states.filter((one) => (isAll ? chosen.state?.includes(one) : tasks.some((task) => task.state === one)));
   // Most tasks are cancelled on purpose, so they run again only if the user has chosen them.
   const ended = among(["DEAD", "FAILED", "CANCELLED"], ["DEAD", "FAILED"]);
-  const endedText = are(...ended) ? what : `the ${statesText(ended)} ones of ${what}`;
+  const unfinished = among(UNFINISHED);
+  const partText = (states: readonly State[]): string =>
+    are(...states) ? what : `the ${statesText(states)} ones of ${what}`;
   const act = (open: () => void) => () => {
     open();
     clear();
@@ -51,8 +53,14 @@ export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: Selectio
     <div class="selection" role="region" aria-label="Selected tasks">
       <p>
         <b>{isAll ? "All matching tasks" : `${tasks.length} selected`}</b>
-        {hasMore && !isAll && (
-          <Button kind="quiet" onClick={() => setAll(true)}>
+        {!isAll && (
+          <Button
+            kind="quiet"
+            onClick={() => {
+              selectPage();
+              setAll(true);
+            }}
+          >
             Select all that match the filter
           </Button>
         )}
@@ -61,13 +69,13 @@ export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: Selectio
         icon="retry"
         needs="operate"
         why={ended.length > 0 ? undefined : "Select dead, failed or cancelled tasks"}
-        onClick={act(() => redriveTasks(endedText, filter, ended))}
+        onClick={act(() => redriveTasks(partText(ended), filter, ended))}
       >
         Redrive
       </Button>
       <Button
         icon="play"
-        needs="operate"
+        needs={isAll ? "operate" : "produce"}
         why={among(["DELAYED"]).length > 0 ? undefined : "Select delayed tasks"}
         onClick={
           isAll
@@ -83,10 +91,8 @@ export function SelectionBar({ tasks, hasMore, chosen, clear, reload }: Selectio
       <Button
         icon="cancelled"
         needs="operate"
-        why={
-          are("READY", "DELAYED", "LEASED") || (isAll && state === "") ? undefined : "Ended tasks cannot be cancelled"
-        }
-        onClick={act(() => cancelTasks(what, filter))}
+        why={unfinished.length > 0 ? undefined : "Ended tasks cannot be cancelled"}
+        onClick={act(() => cancelTasks(isAll ? what : partText(unfinished), filter))}
       >
         Cancel
       </Button>

@@ -119,8 +119,8 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
     if (found.problem?.code === "task_not_found") {
       return (
         <Missing what="task" id={id}>
-          It may belong to another tenant, or it was deleted after its retention time. Completed tasks are kept for a
-          day by default.
+          It may belong to another tenant, or it was purged, or deleted after its retention time. Completed tasks are
+          kept for a day by default.
         </Missing>
       );
     }
@@ -159,7 +159,7 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
       {task.redacted === true && (
         <p class="notice">
           <Icon name="shield" />
-          Your token does not show payloads, results, saved state, logs or artifacts.
+          Your token does not show payloads, results, errors, saved state, logs or artifacts.
         </p>
       )}
       {periodOfError(task, periods) === undefined && <ErrorPanel task={task} />}
@@ -218,7 +218,11 @@ function Story({ task, last }: { task: Task; last: Attempt | undefined }): JSX.E
       return (
         <>
           Waits for a worker.{" "}
-          {attempts === 0 ? "It has not been tried yet." : `${plural(attempts, "attempt")} failed or returned it.`}{" "}
+          {attempts > 0
+            ? `${plural(attempts, "attempt")} failed or returned it.`
+            : last === undefined
+              ? "It has not been tried yet."
+              : "Its attempts count from zero again."}{" "}
           <Wait command={task.command} />
           {task.orderingKey !== undefined && " Earlier tasks with its ordering key come first."}
         </>

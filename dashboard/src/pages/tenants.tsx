@@ -63,7 +63,6 @@ export function NoAccess({ title, reason = "" }: { title: string; reason: string
       <section class="panel" aria-label={title}>
         <Empty icon="shield" title="Your token has no access to this page">
           <p>{capital(reason)}.</p>
-          <p>To see tasks, sign in with the token of a tenant, or with one that has the cluster role operator.</p>
         </Empty>
       </section>
     </>

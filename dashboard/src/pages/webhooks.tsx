@@ -1,9 +1,8 @@
 /** Results of tasks that wait for their webhook, or could not reach it. */
 import type { JSX } from "preact";
 
-import { readsPolicies } from "../access";
 import { plural } from "../format";
-import { problemOf, read, request } from "../http";
+import { read, request } from "../http";
 import { useResource } from "../resource";
 import { place, setQuery, to } from "../router";
 import type { Callback, CallbackPage, Redelivered } from "../types";
@@ -26,19 +25,13 @@ export function Webhooks(): JSX.Element {
   const page = useResource(
     `${state} ${cursor}`,
     async (signal) =>
-      (await readsPolicies(signal))
-        ? (await read<CallbackPage>("v1/codeq/webhooks", { state, limit: PAGE_ROWS, cursor }, signal)).value
-        : "hidden",
+      (await read<CallbackPage>("v1/codeq/webhooks", { state, limit: PAGE_ROWS, cursor }, signal)).value,
     EVERY_MS,
   );
   const found = page.value;
   const sendAll = async (): Promise<void> => {
-    try {
-      const { value } = await request<Redelivered>("POST", "v1/codeq/webhooks/redeliver", { body: { state } });
-      notify(`The server sends ${plural(value.redelivered, "result")} again`);
-    } catch (error) {
-      notify(problemOf(error).detail, "bad");
-    }
+    const { value } = await request<Redelivered>("POST", "v1/codeq/webhooks/redeliver", { body: { state } });
+    notify(`The server sends ${plural(value.redelivered, "result")} again`);
     page.reload();
   };
   return (
@@ -51,16 +44,14 @@ export function Webhooks(): JSX.Element {
           options={SHOWN}
           onChange={(value) => setQuery({ state: value, cursor: undefined })}
         />
-        {state !== "" && found !== undefined && found !== "hidden" && found.webhooks.length > 0 && (
-          <Button needs="operate" icon="retry" onClick={sendAll}>
+        {state !== "" && found !== undefined && found.webhooks.length > 0 && (
+          <Button needs="administer" icon="retry" onClick={sendAll}>
             Send all again
           </Button>
         )}
       </div>
       {page.problem !== undefined && <Failed problem={page.problem} retry={page.reload} />}
-      {found === "hidden" ? (
-        <p class="none">Not allowed: only administrators and viewers see webhooks</p>
-      ) : found === undefined ? (
+      {found === undefined ? (
         page.problem === undefined && <Loading />
       ) : (
         <section class={`panel${page.isPrevious ? " rows-old" : ""}`} aria-label="Webhooks">
@@ -85,13 +76,8 @@ export function Webhooks(): JSX.Element {
 
 function List({ callbacks, reload }: { callbacks: readonly Callback[]; reload: () => void }): JSX.Element {
   const send = async (id: string): Promise<void> => {
-    try {
-      await request("POST", `v1/codeq/tasks/${id}/redeliver`);
-      notify("The server sends the result again");
-    } catch (error) {
-      notify(problemOf(error).detail, "bad");
-    }
-    reload();
+    await request("POST", `v1/codeq/tasks/${id}/redeliver`).finally(reload);
+    notify("The server sends the result again");
   };
   return (
     <Table
@@ -122,7 +108,7 @@ function List({ callbacks, reload }: { callbacks: readonly Callback[]; reload: (
             <Time at={callback.endedAt} />
           </td>
           <td class="number small">
-            <Button needs="operate" icon="retry" onClick={() => send(callback.taskId)}>
+            <Button needs="administer" icon="retry" onClick={() => send(callback.taskId)}>
               Send again
             </Button>
           </td>

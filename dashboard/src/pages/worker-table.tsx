@@ -105,7 +105,7 @@ function Row({ process, tasks, reload }: { process: Process; tasks: Task[]; relo
       </td>
       <td class="roomy-only">{process.nodes?.join(", ")}</td>
       <td class="number small">
-        <Button needs="operate" why={whyNoDrain(process)} onClick={() => drain(process, reload)}>
+        <Button needs="administer" why={whyNoDrain(process)} onClick={() => drain(process, reload)}>
           Drain
         </Button>
       </td>

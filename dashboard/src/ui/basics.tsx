@@ -5,7 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 
 import { isAllTenants, refusalOf, shownTenant } from "../access";
 import { NONE, age, capital, duration, exact } from "../format";
-import type { Problem } from "../http";
+import { type Problem, problemOf } from "../http";
 import { now, ticks } from "../live";
 import { preferences, zone } from "../preferences";
 import type { PermissionName, State } from "../names";
@@ -122,6 +122,7 @@ interface ButtonProps {
   type?: "button" | "submit";
   isBusy?: boolean;
   pressed?: boolean;
+  /** If it returns a promise, the button is busy until that settles, and a notice reports its failure. */
   onClick?: (() => unknown) | undefined;
 }
 
@@ -129,20 +130,31 @@ export function Button(props: ButtonProps): JSX.Element {
   const why = (props.needs === undefined ? undefined : refusalOf(props.needs)) ?? props.why;
   const kind = props.kind === undefined ? "" : ` ${props.kind}`;
   const bare = props.children === undefined ? " bare" : "";
+  const [isRunning, setRunning] = useState(false);
+  const isBusy = isRunning || props.isBusy === true;
+  const click = (event: MouseEvent): void => {
+    // The second click of a double click would repeat the action, or hit the button that has replaced this one.
+    // Icons, such as those that zoom, count every click.
+    const isRepeated = event.detail > 1 && props.children !== undefined;
+    if (why !== undefined) notify(why, "info");
+    if (why !== undefined || isBusy || isRepeated) {
+      event.preventDefault();
+      return;
+    }
+    const action = props.onClick?.();
+    if (!(action instanceof Promise)) return;
+    setRunning(true);
+    action.catch((error: unknown) => notify(capital(problemOf(error).detail), "bad")).finally(() => setRunning(false));
+  };
   return (
     <button
       type={props.type ?? "button"}
       class={`button${kind}${bare}`}
       aria-label={props.label}
       aria-pressed={props.pressed}
-      aria-disabled={why !== undefined || props.isBusy === true}
+      aria-disabled={why !== undefined || isBusy}
       data-tip={why ?? props.label}
-      onClick={(event) => {
-        if (why !== undefined || props.isBusy === true) {
-          event.preventDefault();
-          if (why !== undefined) notify(why, "info");
-        } else props.onClick?.();
-      }}
+      onClick={click}
     >
       {props.icon !== undefined && <Icon name={props.icon} />}
       {props.children}
@@ -212,7 +224,14 @@ export function tenantFlags(): string {
   return `${tenant === "" ? "" : ` --tenant ${quoted(tenant)}`} --endpoints ${endpoint()}`;
 }
 
-export function Failed({ problem, retry }: { problem: Problem; retry?: () => void }): JSX.Element {
+interface FailedProps {
+  problem: Problem;
+  retry?: (() => unknown) | undefined;
+  /** Label of the button for `retry`. */
+  again?: string | undefined;
+}
+
+export function Failed({ problem, retry, again = "Try again" }: FailedProps): JSX.Element {
   const [begun, setBegun] = useState(0);
   useEffect(() => setBegun(Date.now()), [problem]);
   // The server says when it makes sense to ask again.
@@ -237,14 +256,15 @@ export function Failed({ problem, retry }: { problem: Problem; retry?: () => voi
           )}
         </p>
       </div>
-      {retry !== undefined && <Button onClick={retry}>{wait > 0 ? `Try again in ${wait} s` : "Try again"}</Button>}
+      {retry !== undefined && problem.status !== 403 && (
+        <Button onClick={retry}>{wait > 0 ? `${again} in ${wait} s` : again}</Button>
+      )}
     </div>
   );
 }
 
 function sentence(text: string): string {
-  const begun = text.charAt(0).toUpperCase() + text.slice(1);
-  return /[.!?]$/.test(begun) ? begun : `${begun}.`;
+  return /[.!?]$/.test(text) ? capital(text) : `${capital(text)}.`;
 }
 
 /** What a page is for, where it has nothing to show. */

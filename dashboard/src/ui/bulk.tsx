@@ -1,21 +1,24 @@
 /**
  * Operations on many tasks. The dialog first counts what matches, waits a moment in which one can change one's mind, and then shows the
- * progress. The server does the work: closing the dialog or the page does not stop it.
+ * progress. The count is an upper bound: the operation names its dry run. The server does the work: closing the dialog or the page does not stop it.
  */
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 
 import { shownTenant } from "../access";
-import { count, limitText, plural } from "../format";
+import { FILTERS } from "../filters";
+import { count, limitText, perSecond, plural, statesText } from "../format";
 import { type Problem, problemOf, read, request } from "../http";
 import type { Operation } from "../types";
-import { Button, Command, Failed, tenantFlags, quoted } from "./basics";
-import { ClearSteps, Confirm, Dialog, Field, closeDialog, openDialog } from "./dialog";
+import { Button, Failed, tenantFlags, quoted } from "./basics";
+import { ClearSteps, Confirm, Dialog, Field, Form, closeDialog, openDialog } from "./dialog";
 import { Icon } from "./icons";
 import { notify } from "./notices";
 
 export interface Bulk {
   title: string;
+  /** The error that the tasks have in common. */
+  error?: string | undefined;
   /** The button, in the imperative: "Redrive". */
   action: string;
   /** What happened to the tasks: "redriven". */
@@ -27,7 +30,8 @@ export interface Bulk {
   confirm?: string;
   hasReason?: boolean;
   hasAttempts?: boolean;
-  hasSavedState?: boolean;
+  /** It gives work to workers, so it has a rate, and a choice for saved steps. */
+  runsTasks?: boolean;
 }
 
 const RATE = 100;
@@ -77,6 +81,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
   const [started, setStarted] = useState<string | undefined>();
   const [problem, setProblem] = useState<Problem | undefined>();
   const [countdown, setCountdown] = useState<number | undefined>();
+  const [isStarting, setStarting] = useState(false);
   const [typed, setTyped] = useState("");
   const [rate, setRate] = useState(String(RATE));
   const [reason, setReason] = useState("");
@@ -98,10 +103,12 @@ function BulkDialog(bulk: Bulk): JSX.Element {
   const start = async (): Promise<void> => {
     setCountdown(undefined);
     setProblem(undefined);
+    setStarting(true);
     try {
       setStarted(
         await send({
-          ratePerSecond: Number(rate),
+          dryRunId: dryRun,
+          ...(bulk.runsTasks === true ? { ratePerSecond: Number(rate) } : {}),
           ...(bulk.confirm === undefined ? {} : { confirm: bulk.confirm }),
           ...(bulk.hasReason === true && reason !== "" ? { reason } : {}),
           ...(bulk.hasAttempts === true && keeps ? { attempts: "keep" } : {}),
@@ -111,6 +118,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
     } catch (error) {
       setProblem(problemOf(error));
     }
+    setStarting(false);
   };
   useEffect(() => {
     if (countdown === undefined) return;
@@ -118,15 +126,24 @@ function BulkDialog(bulk: Bulk): JSX.Element {
     return () => clearTimeout(timer);
     // eslint-disable-next-line react-hooks/exhaustive-deps -- The countdown alone drives this.
   }, [countdown]);
+  const isPending = useRef(false);
+  isPending.current = countdown !== undefined;
+  useEffect(
+    () => () => {
+      if (isPending.current) notify("You have withdrawn the operation. No task has changed", "info");
+    },
+    [],
+  );
 
   if (started !== undefined) {
     return (
       <Dialog title={bulk.title}>
         <div class="fields">
+          {counted.operation !== undefined && <p class="long">{scopeText(counted.operation)}</p>}
           {running.operation !== undefined && <Progress operation={running.operation} done={bulk.done} />}
           {running.problem !== undefined && <Failed problem={running.problem} />}
           <footer>
-            {running.operation?.state === "RUNNING" && <StopButton operation={running.operation} />}
+            {running.operation?.state === "RUNNING" && <StopOrResume operation={running.operation} />}
             <Button kind="primary" onClick={closeDialog}>
               {running.operation?.state === "RUNNING" ? "Continue in the background" : "Close"}
             </Button>
@@ -147,21 +164,51 @@ function BulkDialog(bulk: Bulk): JSX.Element {
         : isConfirmed
           ? undefined
           : `Type ${bulk.confirm ?? ""} first`;
-  const flags = `${reason === "" ? "" : ` --reason ${quoted(reason)}`}${keeps ? " --attempts keep" : ""}${clears ? " --saved-state clear" : ""}`;
+  const flags = `${reason === "" ? "" : ` --reason ${quoted(reason)}`}${keeps ? " --attempts keep" : ""}${clears ? " --saved-state clear" : ""}${bulk.runsTasks === true ? ` --rate ${rate}` : ""}`;
   const inBatches = counted.operation?.inBatches;
-  const submit = (event: Event): void => {
-    event.preventDefault();
-    if (why === undefined) setCountdown(WAIT_S);
+  const submit = (): void => {
+    if (why === undefined && !isStarting) setCountdown(WAIT_S);
   };
+  const shown = problem ?? counted.problem;
+  const failure = counted.operation?.error;
+  const footer =
+    countdown === undefined ? (
+      <>
+        <Button onClick={closeDialog}>Cancel</Button>
+        <Button type="submit" kind={bulk.confirm === undefined ? "primary" : "danger"} why={why} isBusy={isStarting}>
+          {total === undefined || total === 0 ? bulk.action : `${bulk.action} ${plural(total, "task")}`}
+        </Button>
+      </>
+    ) : (
+      <>
+        <span role="status">Starts in {countdown} s</span>
+        <Button onClick={() => setCountdown(undefined)}>Withdraw</Button>
+        <Button kind="primary" onClick={start}>
+          Start now
+        </Button>
+      </>
+    );
   return (
     <Dialog title={bulk.title}>
-      <form onSubmit={submit}>
+      <Form
+        problem={shown}
+        remedy={{ again: "Count again", retry: () => openBulk(bulk) }}
+        command={`${bulk.command}${flags}${tenantFlags()}`}
+        onSubmit={submit}
+        footer={footer}
+      >
+        {counted.operation !== undefined && <p class="long">{scopeText(counted.operation)}</p>}
+        {bulk.error !== undefined && <q class="long">{bulk.error}</q>}
         <p class="total" role="status">
           {total === undefined ? (
-            problem === undefined && `Counting… ${plural(counted.operation?.processed ?? 0, "task")} so far`
+            shown === undefined &&
+            (failure === undefined
+              ? `Counting… ${plural(counted.operation?.processed ?? 0, "task")} so far`
+              : `The count has failed: ${failure}`)
           ) : (
             <>
-              <b>{plural(total + barred, "task")}</b> {total + barred === 1 ? "matches" : "match"}.
+              <b>{plural(total + barred, "task")}</b> {total + barred === 1 ? "matches" : "match"}. Newer tasks are not
+              affected.
             </>
           )}
         </p>
@@ -172,47 +219,54 @@ function BulkDialog(bulk: Bulk): JSX.Element {
             skip its deleted tasks.
           </p>
         )}
-        <div class="pair">
-          <Field label="Tasks per second" type="number" min={1} max={500} value={rate} onInput={setRate} required />
-          {bulk.hasReason === true && (
-            <Field label="Reason" value={reason} onInput={setReason} placeholder="Stored with each task" />
-          )}
-        </div>
+        {bulk.runsTasks === true && (
+          <Field
+            label="Tasks per second"
+            name="ratePerSecond"
+            type="number"
+            min={1}
+            value={rate}
+            onInput={setRate}
+            required
+          />
+        )}
+        {bulk.hasReason === true && (
+          <Field label="Reason" name="reason" value={reason} onInput={setReason} placeholder="Stored with each task" />
+        )}
         {bulk.hasAttempts === true && (
           <label class="check">
             <input type="checkbox" checked={keeps} onChange={(event) => setKeeps(event.currentTarget.checked)} />
             Keep the number of attempts, and allow one more
           </label>
         )}
-        {bulk.hasSavedState === true && <ClearSteps clears={clears} onChange={setClears} />}
+        {bulk.runsTasks === true && <ClearSteps clears={clears} onChange={setClears} />}
         {bulk.confirm !== undefined && <Confirm word={bulk.confirm} typed={typed} onType={setTyped} />}
-        {problem !== undefined && <Failed problem={problem} />}
-        {counted.problem !== undefined && <Failed problem={counted.problem} />}
-        <details>
-          <summary>Command</summary>
-          <Command text={`${bulk.command}${flags} --rate ${rate}${tenantFlags()}`} />
-        </details>
-        <footer>
-          {countdown === undefined ? (
-            <>
-              <Button onClick={closeDialog}>Cancel</Button>
-              <Button type="submit" kind={bulk.confirm === undefined ? "primary" : "danger"} why={why}>
-                {total === undefined || total === 0 ? bulk.action : `${bulk.action} ${plural(total, "task")}`}
-              </Button>
-            </>
-          ) : (
-            <>
-              <span role="status">Starts in {countdown} s</span>
-              <Button onClick={() => setCountdown(undefined)}>Withdraw</Button>
-              <Button kind="primary" onClick={start}>
-                Start now
-              </Button>
-            </>
-          )}
-        </footer>
-      </form>
+      </Form>
     </Dialog>
   );
+}
+
+/** More values of a condition are only counted. */
+const VALUES_MAX = 3;
+
+/** The tenant, the queues and the conditions of an operation, as the server has stored them. */
+export function scopeText({ tenantId, commands, request: sent }: Operation): string {
+  const { filter, states, ratePerSecond } = (sent ?? {}) as {
+    filter?: Record<string, unknown> | null;
+    states?: string[] | null;
+    ratePerSecond?: number | null;
+  };
+  const conditions = Object.entries({ state: states ?? [], ...filter }).flatMap(([name, value]) => {
+    const values = [value].flat().map(String);
+    if (name === "command" || values.length === 0) return [];
+    if (name === "state") return `State: ${statesText(values)}`;
+    const label = FILTERS.find((one) => one.name === name)?.label ?? name;
+    const isCounted = values.length > VALUES_MAX || name === "ids";
+    return `${label}: ${isCounted ? `${count(values.length)} selected` : values.join(", ")}`;
+  });
+  const queues = commands.length > 0 ? `Queue: ${commands.join(", ")}` : filter?.ids === undefined ? "All queues" : [];
+  const rate = ratePerSecond == null ? [] : `At most ${perSecond(ratePerSecond)}/s`;
+  return [`Tenant: ${tenantId}`, queues, conditions, rate].flat().join(" · ");
 }
 
 export function Progress({ operation, done }: { operation: Operation; done: string }): JSX.Element {
@@ -270,22 +324,17 @@ export function Obstacles({
   );
 }
 
-export function StopButton({ operation, onStopped }: { operation: Operation; onStopped?: () => void }): JSX.Element {
-  const [isBusy, setBusy] = useState(false);
+/** The button for a running or stopped operation. */
+export function StopOrResume({ operation, then }: { operation: Operation; then?: () => void }): JSX.Element {
+  const action = operation.state === "RUNNING" ? "Stop" : "Resume";
   return (
     <Button
-      needs="operate"
-      isBusy={isBusy}
-      onClick={async () => {
-        setBusy(true);
-        await request("POST", `v1/codeq/operations/${operation.operationId}/stop`).catch((error: unknown) =>
-          notify(problemOf(error).detail, "bad"),
-        );
-        setBusy(false);
-        onStopped?.();
-      }}
+      needs={operation.kind.endsWith(".purge") ? "delete" : "operate"}
+      onClick={() =>
+        request("POST", `v1/codeq/operations/${operation.operationId}/${action.toLowerCase()}`).finally(then)
+      }
     >
-      Stop
+      {action}
     </Button>
   );
 }

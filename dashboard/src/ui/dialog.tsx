@@ -1,8 +1,9 @@
 /** Dialogs. One is open at a time; the shell shows it. */
 import { signal } from "@preact/signals";
-import type { ComponentChildren, JSX } from "preact";
-import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type ComponentChildren, type JSX, createContext } from "preact";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 
+import { capital } from "../format";
 import { type Problem, problemOf } from "../http";
 import { me } from "../live";
 import { Button, Command, Failed } from "./basics";
@@ -61,7 +62,61 @@ export function Dialog({
   );
 }
 
+/** The field that the server has refused, and why. */
+const Refusal = createContext<{ name: string; text: string } | undefined>(undefined);
+
 interface FormProps {
+  problem: Problem | undefined;
+  /** A button beside a problem that belongs to no field. */
+  remedy?: { again: string; retry: () => unknown } | undefined;
+  /** The command that does the same. */
+  command: string | undefined;
+  onSubmit: () => unknown;
+  footer: ComponentChildren;
+  children: ComponentChildren;
+}
+
+/** The API's names of fields, as in `limits.claimBurst`. */
+const FIELD_NAME = /\b[a-z]+(?:[A-Z.]\w+)+/g;
+
+/** Shows a problem at the field that it names, or else above the buttons, and scrolls there. */
+export function Form({ problem, remedy, command, onSubmit, footer, children }: FormProps): JSX.Element {
+  const form = useRef<HTMLFormElement>(null);
+  const inputOf = (name: string): HTMLInputElement | undefined =>
+    [...(form.current?.querySelectorAll<HTMLInputElement>("[name]") ?? [])].find((input) =>
+      `.${input.name}`.endsWith(`.${name}`),
+    );
+  const labelOf = (name: string): string => {
+    const label = inputOf(name)?.previousElementSibling?.textContent;
+    return label === undefined ? name : `“${label}”`;
+  };
+  const input = problem?.field === undefined ? undefined : inputOf(problem.field);
+  const refusal = problem && input && { name: input.name, text: capital(problem.detail.replace(FIELD_NAME, labelOf)) };
+  useLayoutEffect(() => {
+    if (problem === undefined) return;
+    (input ?? form.current?.querySelector("[role=alert]"))?.scrollIntoView({ block: "center" });
+    input?.focus();
+  }, [problem, input]);
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    onSubmit();
+  };
+  return (
+    <form ref={form} onSubmit={submit}>
+      <Refusal.Provider value={refusal}>{children}</Refusal.Provider>
+      {problem !== undefined && refusal === undefined && <Failed problem={problem} {...remedy} />}
+      {command !== undefined && (
+        <details>
+          <summary>Command</summary>
+          <Command text={command} />
+        </details>
+      )}
+      <footer>{footer}</footer>
+    </form>
+  );
+}
+
+interface ActionProps {
   title: string;
   /** Label of the button that sends. */
   action: string;
@@ -75,18 +130,19 @@ interface FormProps {
   confirm?: string;
   /** Why the form cannot be sent yet. */
   why?: string | undefined;
+  /** Opens the form again with the current version of its object. */
+  reopen?: (() => Promise<void>) | undefined;
   children?: ComponentChildren;
 }
 
 /** A dialog that sends one request, and stays open with the reason if it fails. */
-export function ActionDialog(props: FormProps): JSX.Element {
+export function ActionDialog(props: ActionProps): JSX.Element {
   const [isBusy, setBusy] = useState(false);
   const [problem, setProblem] = useState<Problem | undefined>();
   const [typed, setTyped] = useState("");
   const isConfirmed = props.confirm === undefined || typed === props.confirm;
   const why = props.why ?? (isConfirmed ? undefined : `Type ${props.confirm ?? ""} first`);
-  const submit = async (event: Event): Promise<void> => {
-    event.preventDefault();
+  const submit = async (): Promise<void> => {
     if (isBusy || why !== undefined) return;
     setBusy(true);
     setProblem(undefined);
@@ -98,25 +154,26 @@ export function ActionDialog(props: FormProps): JSX.Element {
     }
     setBusy(false);
   };
+  const retry = problem?.code === "version_mismatch" ? props.reopen : undefined;
   return (
     <Dialog title={props.title} wide={props.isWide === true}>
-      <form onSubmit={submit}>
+      <Form
+        problem={problem}
+        remedy={retry && { again: "Load the current version", retry }}
+        command={props.command}
+        onSubmit={submit}
+        footer={
+          <>
+            <Button onClick={closeDialog}>Cancel</Button>
+            <Button type="submit" kind={props.isDangerous === true ? "danger" : "primary"} isBusy={isBusy} why={why}>
+              {props.action}
+            </Button>
+          </>
+        }
+      >
         <div class="fields">{props.children}</div>
         {props.confirm !== undefined && <Confirm word={props.confirm} typed={typed} onType={setTyped} />}
-        {problem !== undefined && <Failed problem={problem} />}
-        {props.command !== undefined && (
-          <details>
-            <summary>Command</summary>
-            <Command text={props.command} />
-          </details>
-        )}
-        <footer>
-          <Button onClick={closeDialog}>Cancel</Button>
-          <Button type="submit" kind={props.isDangerous === true ? "danger" : "primary"} isBusy={isBusy} why={why}>
-            {props.action}
-          </Button>
-        </footer>
-      </form>
+      </Form>
     </Dialog>
   );
 }
@@ -136,7 +193,7 @@ export function Confirm({
     <label class="field">
       <span>
         This cannot be undone{tenant !== undefined && tenant !== "" && <> (tenant {tenant})</>}. Type{" "}
-        <code>{word}</code> to confirm.
+        <code class="long">{word}</code> to confirm.
       </span>
       <input
         value={typed}
@@ -150,7 +207,11 @@ export function Confirm({
 
 interface FieldProps {
   label: string;
+  /** Its path in the request. The server's errors about it appear here. */
+  name?: string;
   hint?: string | undefined;
+  /** A mistake that the page has found itself. */
+  error?: string | undefined;
   value: string;
   onInput: (value: string) => void;
   type?: "text" | "number" | "datetime-local" | "search";
@@ -159,38 +220,41 @@ interface FieldProps {
   max?: number;
   required?: boolean;
   list?: string;
+  /** Makes it a text area. */
+  rows?: number;
   /** Offers these values instead of a free text. */
   options?: readonly string[] | undefined;
 }
 
-export function Field(props: FieldProps): JSX.Element {
+export function Field({ label, hint, error: mistake, options, rows, onInput, ...input }: FieldProps): JSX.Element {
   const id = useId();
+  const refusal = useContext(Refusal);
+  const error = mistake ?? (refusal?.name === input.name ? refusal?.text : undefined);
+  const note = error ?? hint;
+  const shared = {
+    name: input.name,
+    value: input.value,
+    spellcheck: false,
+    "aria-invalid": error !== undefined,
+    "aria-describedby": note === undefined ? undefined : id,
+    onInput: (event: { currentTarget: { value: string } }) => onInput(event.currentTarget.value),
+  };
   return (
     <label class="field">
-      <span>{props.label}</span>
-      {props.options !== undefined ? (
-        <select value={props.value} onChange={(event) => props.onInput(event.currentTarget.value)}>
-          <option value="">{props.placeholder}</option>
-          {props.options.map((option) => (
+      <span>{label}</span>
+      {options !== undefined ? (
+        <select {...shared}>
+          <option value="">{input.placeholder}</option>
+          {options.map((option) => (
             <option key={option}>{option}</option>
           ))}
         </select>
+      ) : rows !== undefined ? (
+        <textarea {...shared} rows={rows} />
       ) : (
-        <input
-          type={props.type ?? "text"}
-          value={props.value}
-          placeholder={props.placeholder}
-          min={props.min}
-          max={props.max}
-          required={props.required}
-          list={props.list}
-          spellcheck={false}
-          autocomplete="off"
-          aria-describedby={props.hint === undefined ? undefined : id}
-          onInput={(event) => props.onInput(event.currentTarget.value)}
-        />
+        <input {...input} {...shared} type={input.type ?? "text"} autocomplete="off" />
       )}
-      {props.hint !== undefined && <small id={id}>{props.hint}</small>}
+      {note !== undefined && <small id={id}>{note}</small>}
     </label>
   );
 }
