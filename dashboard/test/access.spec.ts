@@ -25,11 +25,13 @@ test("axe reports nothing at 320 pixels and with forced colours", async ({ dashb
 
 /** Goal: no page scrolls sideways at 320 pixels, which is also 1280 pixels at 400 % zoom, nor with letters of twice the size. */
 test("nothing is cut off on a phone and with large letters @quick", async ({ dashboard, cluster }) => {
-  await create(cluster, { command: `test.${"long-name-".repeat(12)}x`, payload: "x".repeat(500) });
+  const command = `test.${"long_name_".repeat(12)}x`;
+  const id = await create(cluster, { command, payload: "x".repeat(500) });
+  const own = [`queues/${command}`, `tasks/${id}`].map((path) => ({ path, heading: command }));
   const settled = expect.configure({ soft: true });
   const overhang = (): Promise<number> =>
     dashboard.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
-  for (const { path, heading } of PAGES) {
+  for (const { path, heading } of [...PAGES, ...own]) {
     await dashboard.setViewportSize({ width: 320, height: 640 });
     await open(dashboard, cluster.url, path, heading);
     await settled.poll(overhang, `${path} at 320 pixels`).toBe(0);

@@ -3,17 +3,9 @@ import type { Locator, Page } from "@playwright/test";
 
 import type { Batch, BatchTaskPage, Task } from "../src/types";
 import { type Cluster, TOKENS } from "./support/cluster.ts";
-import { axe, commandIn, create, expect, open, run, test, work } from "./support/dashboard.ts";
-import { call } from "./support/traffic.ts";
+import { axe, commandIn, create, expect, open, run, send, test, work } from "./support/dashboard.ts";
 
 const WORKER = TOKENS.worker("sync-1");
-
-/** Sends a request that must succeed. */
-async function send<T>(cluster: Cluster, token: string, path: string, body?: object): Promise<T> {
-  const answer = await call<T>(cluster.url, token, `v1/codeq/${path}`, body);
-  if (answer === undefined) throw new Error(`the server refused ${path}`);
-  return answer;
-}
 
 const createBatch = async (cluster: Cluster, batch: object): Promise<string> =>
   (await send<Batch>(cluster, TOKENS.admin, "batches", batch)).batchId;

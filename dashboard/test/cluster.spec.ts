@@ -4,7 +4,9 @@ import { readFileSync } from "node:fs";
 import type { Locator, Page } from "@playwright/test";
 
 import { BINARY, Cluster, TOKENS } from "./support/cluster.ts";
-import { create, expect, open, signIn, test } from "./support/dashboard.ts";
+import { create, expect, open, run, signIn, test } from "./support/dashboard.ts";
+
+const card = (page: Page, name: string): Locator => page.getByRole("region", { name, exact: true });
 
 /** Goal: a button moves the leadership, and the page shows the new leader. */
 test("transfer leadership by button @quick", async ({ dashboard, cluster }) => {
@@ -15,16 +17,28 @@ test("transfer leadership by button @quick", async ({ dashboard, cluster }) => {
   await expect(follower.getByText("Leader", { exact: true })).toBeVisible();
 });
 
-/** Goal: before an operator stops the leader, another node takes over. */
+/** Goal: a drain applies only to the node that it names. The card shows it until the operator makes the node lead again. */
 test("drain the leader", async ({ dashboard, cluster }) => {
-  const leader = await leaderOf(cluster.url);
+  const former = await leaderOf(cluster.url);
+  const leader = cluster.nodes.find(({ name }) => name !== former)?.name ?? "";
   await open(dashboard, cluster.url, "cluster", "Cluster");
-  const node = dashboard.getByRole("region", { name: leader, exact: true });
+  const dialog = dashboard.getByRole("dialog");
+  await card(dashboard, former).getByRole("button", { name: "Drain" }).click();
+  await run(`codeq leader transfer ${leader} --endpoints ${cluster.url}`);
+  await dialog.getByRole("button", { name: "Drain" }).click();
+  await expect(dialog.getByRole("alert")).toContainText("does not lead");
+  expect(await leaderOf(cluster.url)).toBe(leader);
+  await dashboard.keyboard.press("Escape");
+
+  const node = card(dashboard, leader);
   await node.getByRole("button", { name: "Drain" }).click();
-  await dashboard.getByRole("dialog").getByLabel("Do not lead for (minutes)").fill("1");
-  await dashboard.getByRole("dialog").getByRole("button", { name: "Drain" }).click();
+  await dialog.getByRole("button", { name: "Drain" }).click();
   await expect(dashboard.getByText(`${leader} leads no shard. You can stop it now`)).toBeVisible();
-  await expect(node.getByRole("button", { name: "Make leader" })).toBeVisible();
+  await expect(node).toContainText(/Drained.*does not lead for \d+ min/);
+  await node.getByRole("button", { name: "Make leader" }).click();
+  await dashboard.getByRole("button", { name: "Transfer leadership" }).click();
+  await expect(node.getByText("Leader", { exact: true })).toBeVisible();
+  await expect(node).not.toContainText("Drained");
 });
 
 /** Goal: unsafe changes are disabled with the arithmetic, safe ones work. */
@@ -57,7 +71,7 @@ test("remove a member", async ({ page, context }) => {
   try {
     await signIn(context, cluster.url, TOKENS.admin);
     await open(page, cluster.url, "cluster", "Cluster");
-    const node = page.getByRole("region", { name: "node-c", exact: true });
+    const node = card(page, "node-c");
     await node.getByRole("button", { name: "Remove" }).click();
     await page.getByLabel(/to confirm/).fill("node-c");
     await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
@@ -87,10 +101,15 @@ test("kill the leader and see the election", async ({ dashboard, cluster }) => {
 
   await dashboard.getByRole("link", { name: "Cluster", exact: true }).click();
   await expect(dashboard.getByRole("region", { name: "Health" })).toContainText("2 of 3 voters reachable");
-  const other = dashboard.getByRole("region", { name: witness.name, exact: true });
+  const other = card(dashboard, witness.name);
   await expect(
     other.getByRole("button", { name: /Remove.*Without .* 1 of 2 voters would be reachable; 2 are required/ }),
   ).toBeVisible();
+  await expect(card(dashboard, leader)).toContainText("at its last report");
+  await dashboard.getByRole("button", { name: "Write checkpoints" }).click();
+  await dashboard.getByRole("dialog").getByRole("button", { name: "Write checkpoints" }).click();
+  await expect(dashboard.getByRole("dialog")).toContainText(`No checkpoints from ${leader}`);
+  await dashboard.keyboard.press("Escape");
   await cluster.restart(leader);
   await expect(dashboard.getByRole("region", { name: "Health" })).toContainText("3 of 3 voters reachable");
 });
@@ -108,6 +127,7 @@ test("a node without a majority", async ({ dashboard, cluster }) => {
   await dashboard.getByRole("link", { name: "Cluster", exact: true }).click();
   await expect(dashboard.getByText("This node has no contact with a majority of the voters")).toBeVisible();
   await expect(dashboard.getByRole("button", { name: /^Make leader.*is not reachable/ }).first()).toBeVisible();
+  await expect(dashboard.getByRole("button", { name: "A backup needs a leader" })).toBeDisabled();
   await Promise.all(others.map((node) => cluster.restart(node.name)));
   await expect(dashboard.getByRole("region", { name: "Health" })).toContainText("3 of 3 voters reachable");
   await expect(dashboard.getByRole("alert")).toHaveCount(0);
@@ -117,7 +137,7 @@ test("a node without a majority", async ({ dashboard, cluster }) => {
 async function followerIn(page: Page): Promise<Locator> {
   const nodes = page.getByRole("region", { name: /^node-/ });
   const follower = nodes.filter({ has: page.getByRole("button", { name: "Make leader" }) }).first();
-  return page.getByRole("region", { name: (await follower.getAttribute("aria-label")) ?? "", exact: true });
+  return card(page, (await follower.getAttribute("aria-label")) ?? "");
 }
 
 async function leaderOf(url: string): Promise<string> {

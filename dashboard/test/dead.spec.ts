@@ -24,6 +24,7 @@ test("redrive one dead letter, export and delete the others", async ({ dashboard
 
   await open(dashboard, cluster.url, "dead?command=test.export", "Dead letters");
   await expect(dashboard.getByRole("heading", { name: "2 dead letters in 1 group" })).toBeVisible();
+  await expect(dashboard.getByText(/^The oldest ended .*of test.export take [\d.]+ (Ki)?B of disk/)).toBeVisible();
   const saved = dashboard.waitForEvent("download");
   await dashboard.getByRole("button", { name: "Export" }).click();
   const lines = readFileSync(await (await saved).path(), "utf8");
@@ -111,6 +112,7 @@ test("redrive one variant of failed tasks", async ({ dashboard, cluster }) => {
   await variants.getByRole("link", { name: "100015" }).click();
   await expect(dashboard.getByRole("heading", { name: "2 failed tasks in 1 group" })).toBeVisible();
   await dashboard.getByRole("button", { name: "Redrive", exact: true }).click();
+  await expect(dashboard.getByRole("dialog")).toContainText("no order 100015");
   await dashboard.getByRole("button", { name: "Redrive 2 tasks" }).click();
   await dashboard.getByRole("button", { name: "Start now" }).click();
   await expect(dashboard.getByRole("dialog")).toContainText("Finished: 2 tasks redriven");

@@ -1,8 +1,13 @@
 /** What people with other tokens than an administrator's see. */
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+
 import type { Page } from "@playwright/test";
 
-import { TOKENS } from "./support/cluster.ts";
-import { PAGES, axe, commandIn, create, expect, open, run, signIn, test } from "./support/dashboard.ts";
+import type { Batch, Task } from "../src/types";
+import { Cluster, TOKENS } from "./support/cluster.ts";
+import { PAGES, axe, commandIn, create, expect, open, run, send, signIn, test } from "./support/dashboard.ts";
 import { call } from "./support/traffic.ts";
 import { claim } from "./support/worker.ts";
 
@@ -22,15 +27,8 @@ for (const role of ["viewer", "observer"] as const) {
     const id = await create(cluster, { command, payload: "secret payload", maxAttempts: 1 });
     const report = await claim(cluster, command, "web-1:21");
     await report("logs", { text: "secret log\n" });
-    await report("nack", { reason: "no card" });
-    await call(
-      cluster.url,
-      TOKENS.admin,
-      `v1/codeq/admin/topics/${command}`,
-      { limits: { maxPending: 40 } },
-      undefined,
-      "PATCH",
-    );
+    await report("nack", { reason: "secret error" });
+    await send(cluster, TOKENS.admin, `admin/topics/${command}`, { limits: { maxPending: 40 } }, "PATCH");
     await signIn(context, cluster.url, TOKENS[role]);
     const refused = refusals(page);
     for (const { path, heading } of PAGES) await open(page, cluster.url, path, heading);
@@ -38,16 +36,17 @@ for (const role of ["viewer", "observer"] as const) {
     await expect(page.getByRole("region", { name: "Limits" })).toContainText("0 of 40");
 
     await open(page, cluster.url, `tasks/${id}`, command);
-    await expect(page.getByRole("listitem", { name: "Attempt 1" })).toContainText(/web-1:21.*no card/);
+    await expect(page.getByRole("listitem", { name: "Attempt 1" })).toContainText("web-1:21");
     for (const name of ["Redrive", "Edit", "Cancel", "Clone"])
       await expect(page.getByRole("button", { name: new RegExp(`^${name} \\(Not allowed: .*read`) })).toBeDisabled();
     const main = page.getByRole("main");
-    if (role === "viewer") await expect(main).toContainText(/secret log.*secret payload/s);
+    if (role === "viewer") await expect(main).toContainText(/secret error.*secret log.*secret payload/s);
     else {
       await expect(main).toContainText("Your token does not show payloads");
       await expect(main).not.toContainText("secret");
       await open(page, cluster.url, "dead", "Dead letters");
-      await expect(page.getByLabel("Payload contains")).toBeDisabled();
+      await expect(page.getByRole("row", { name: command })).toContainText("Hidden error");
+      for (const label of ["Payload contains", "Error contains"]) await expect(page.getByLabel(label)).toBeDisabled();
       await expect(page.getByRole("button", { name: /^Export \(Not allowed/ })).toBeDisabled();
     }
     await expect(page.getByRole("navigation", { name: "Pages" })).toContainText("Read-only");
@@ -55,6 +54,56 @@ for (const role of ["viewer", "observer"] as const) {
     expect(refused).toEqual([]);
   });
 }
+
+/** The buttons on the page of a queue that work with each generated token, and whether it reads operations and webhooks. */
+const GENERATED = {
+  worker: { buttons: [], inspects: false },
+  producer: { buttons: ["New task"], inspects: false },
+  application: { buttons: ["New task", "Pause"], inspects: true },
+  admin: { buttons: ["New task", "Pause", "Purge", "Edit policy"], inspects: true },
+};
+
+/** Goal: each token of `codeq credentials create` is offered what it may do, and no page sends a request that is refused. */
+test("each generated token on each page", async ({ page, context }) => {
+  const folder = mkdtempSync(join(tmpdir(), "codeq-credentials-"));
+  await run(`codeq credentials create --tenant acme --out ${folder}`);
+  const tokenOf = (role: string): string => readFileSync(join(folder, `${role}.token`), "utf8").trim();
+  const cluster = await Cluster.start({ nodes: 1, isOpen: true, flags: ["--config", join(folder, "codeq.yaml")] });
+  try {
+    await page.goto(`${cluster.url}/ui/`);
+    await page.getByLabel("Token").fill(tokenOf("metrics"));
+    await page.keyboard.press("Enter");
+    await expect(page.getByRole("alert")).toContainText("cluster role metrics");
+
+    const [admin, task] = [tokenOf("admin"), { command: "email.welcome", payload: 1, maxAttempts: 1 }];
+    const { id } = await send<Task>(cluster, admin, "tasks", task);
+    const { leaseToken } = await send<Task>(cluster, tokenOf("worker"), "tasks/claim", { commands: [task.command] });
+    await send(cluster, tokenOf("worker"), `tasks/${id}/nack`, { leaseToken, reason: "no route" });
+    const { batchId } = await send<Batch>(cluster, admin, "batches", { name: "import", tasks: [task] });
+    await send(cluster, admin, "schedules/email.digest/weekly", { cron: "@weekly", task: { payload: 1 } }, "PUT");
+    const own = [
+      { path: `tasks/${id}`, heading: task.command },
+      { path: `batches/${batchId}`, heading: "import" },
+    ];
+    const refused = refusals(page);
+    for (const [role, { buttons, inspects }] of Object.entries(GENERATED)) {
+      await signIn(context, cluster.url, tokenOf(role));
+      for (const { path, heading } of [...PAGES, ...own]) {
+        await open(page, cluster.url, path, heading);
+        const isHidden = !inspects && ["operations", "webhooks"].includes(path);
+        await expect(page.getByText("Your token has no access"), `${role} ${path}`).toHaveCount(Number(isHidden));
+      }
+      await open(page, cluster.url, `queues/${task.command}`, task.command);
+      const name = /^(New task|Pause|Purge|Edit policy)/;
+      await expect(page.getByRole("main").getByRole("button", { name, disabled: false })).toHaveText(buttons);
+      await expect(page.getByRole("link", { name: /^(Operations|Webhooks)$/ })).toHaveCount(inspects ? 2 : 0);
+      expect(refused, role).toEqual([]);
+    }
+  } finally {
+    await cluster.stop();
+    rmSync(folder, { recursive: true });
+  }
+});
 
 /** Goal: an operator without a tenant sees the tasks of all tenants, or a choice of tenants, and can act in one. */
 test("an operator sees all tenants", async ({ page, context, cluster }) => {

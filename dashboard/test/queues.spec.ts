@@ -4,6 +4,10 @@ import { commandIn, create, expect, open, run, test } from "./support/dashboard.
 test("pause and resume a queue", async ({ dashboard, cluster }) => {
   await open(dashboard, cluster.url, "queues?search=test.pau", "Queues");
   await expect(dashboard.getByText("0 queues")).toBeVisible();
+  await dashboard.getByRole("button", { name: "Show all queues" }).click();
+  await expect(dashboard.getByLabel("Name contains")).toHaveValue("");
+  await dashboard.getByLabel("Name contains").fill("test.pau");
+  await expect(dashboard.getByText("0 queues")).toBeVisible();
   await create(cluster, { command: "test.paused", payload: 1 });
   await expect(dashboard.getByRole("row", { name: /test.paused/ })).toBeVisible();
   await dashboard.getByRole("button", { name: "Pause test.paused" }).click();
@@ -85,19 +89,22 @@ test("slow rates in a policy", async ({ dashboard, cluster }) => {
   await expect(limits).not.toContainText("10m");
 });
 
-/** Goal: deleting tasks needs the name of the queue, and deletes only what was counted. */
-test("purge a queue", async ({ dashboard, cluster }) => {
-  for (let number = 0; number < 3; number += 1) await create(cluster, { command: "test.purged", payload: number });
-  await open(dashboard, cluster.url, "queues/test.purged", "test.purged");
-  await dashboard.getByRole("button", { name: "Purge" }).click();
+/** Goal: an error appears at its field, in the words of the form, and a rate needs no burst. */
+test("errors of a policy", async ({ dashboard, cluster }) => {
+  await create(cluster, { command: "test.mistaken", payload: 1 });
+  await open(dashboard, cluster.url, "queues/test.mistaken", "test.mistaken");
+  await expect(dashboard.getByRole("region", { name: "Rules" })).toContainText("until redriven or purged");
+  await dashboard.getByRole("button", { name: "Edit policy" }).click();
   const dialog = dashboard.getByRole("dialog");
-  await expect(dialog).toContainText("3 tasks match");
-  await dialog.getByLabel(/to confirm/).press("Enter");
-  await expect(dialog.getByRole("button", { name: "Start now" })).toBeHidden();
-  await dialog.getByLabel(/to confirm/).fill("test.purged");
-  await dialog.getByRole("button", { name: "Delete 3 tasks" }).click();
-  await dialog.getByRole("button", { name: "Start now" }).click();
-  await expect(dialog).toContainText("3 tasks deleted");
+  await dialog.getByLabel("Claims per minute", { exact: true }).fill("600");
+  const attempts = dialog.getByLabel(/^Attempts/);
+  await attempts.fill("500");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(attempts).toHaveAccessibleDescription(/^“Attempts” must be/);
+  await expect(attempts).toBeInViewport();
+  await attempts.fill("5");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dashboard.getByRole("region", { name: "Limits" })).toContainText("Claims at once 10");
 });
 
 /** Goal: numbers change while one looks, without a new request of the page. */

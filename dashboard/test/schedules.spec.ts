@@ -11,6 +11,9 @@ test("a schedule from its creation to its end @quick", async ({ dashboard, clust
   await dialog.getByLabel("Name").fill("nightly");
   await dialog.getByLabel("Cron expression").fill("30 2 * * 1-5");
   await expect(dialog).toContainText("At 02:30, Monday through Friday");
+  await dialog.getByLabel("Time zone").fill("Berlin");
+  await dialog.getByRole("button", { name: "Create" }).click();
+  await expect(dialog.getByLabel("Time zone")).toHaveAccessibleDescription(/^Unknown time zone "Berlin"/);
   await dialog.getByLabel("Time zone").fill("Asia/Tokyo");
   await dialog.getByLabel("Payload (JSON)").fill('{"id":12345678901234567890}');
   await dialog.getByText("Command", { exact: true }).click();
@@ -79,7 +82,7 @@ test("pause the schedule of a queue", async ({ dashboard, cluster }) => {
   await dialog.getByLabel("Name").fill("each-second");
   await dialog.getByLabel("Cron expression").fill("@daily");
   await dialog.getByRole("button", { name: "Create" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("schedule_exists");
+  await expect(dialog.getByLabel(/^Name/)).toHaveAccessibleDescription(/exists/);
 });
 
 /** Goal: the form creates a schedule that starts batches, and its runs have the states of their batches. */

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { shortId } from "../src/format";
 import type { TaskPage } from "../src/types";
 import { TOKENS } from "./support/cluster.ts";
-import { commandIn, create, expect, open, run, test, work } from "./support/dashboard.ts";
+import { commandIn, create, expect, open, run, send, test, work } from "./support/dashboard.ts";
 import { call } from "./support/traffic.ts";
 
 /** Goal: a task is found by the text and by a field of its payload, and by the short id that lists show. */
@@ -28,10 +28,23 @@ test("search by payload and by short id @quick", async ({ dashboard, cluster }) 
   await open(dashboard, cluster.url, "", "Overview");
   await dashboard.keyboard.press("/");
   await dashboard.keyboard.type(shortId(id).slice(1));
-  await dashboard.getByRole("option", { name: id }).click();
+  await dashboard.getByRole("option", { name: `${id} short id` }).click();
   await expect(dashboard).toHaveURL(new RegExp(id));
   await dashboard.keyboard.press("/");
-  await dashboard.keyboard.type("blue whale");
+  const box = dashboard.getByRole("dialog").getByRole("combobox");
+  const tasks = [{ command: "test.sought.batch", payload: 1 }];
+  await send(cluster, TOKENS.admin, "batches", { name: "Sought import", tasks });
+  const oldest = await send<TaskPage>(cluster, TOKENS.admin, "tasks?order=created&limit=200");
+  const number = oldest.tasks.map((task) => shortId(task.id).slice(1)).find((digits) => /^\d+$/.test(digits)) ?? "";
+  for (const [text, options] of [
+    [number, [/search payloads/, /short id/]],
+    ["sought imp", [/batch of 1 task/, /search payloads/]],
+    ["https://example.com/a", [/search payloads/]],
+  ] as const) {
+    await box.fill(text);
+    await expect(dashboard.getByRole("option")).toHaveText([...options]);
+  }
+  await box.fill("blue whale");
   await dashboard.keyboard.press("Enter");
   await expect(rows).toHaveText([/Blue Whale/]);
 });

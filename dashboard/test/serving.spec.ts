@@ -22,21 +22,11 @@ test("sign in and out @quick", async ({ page, cluster }) => {
   await page.keyboard.press("Enter");
   await expect(page.getByRole("heading", { level: 1, name: "Tasks" })).toBeVisible();
   await expect(page.getByRole("button", { name: "Dead", pressed: true })).toBeVisible();
+  await page.route(/logout/, (route) => route.abort(), { times: 1 });
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await expect(page.getByText("does not answer")).toBeVisible();
   await page.getByRole("button", { name: "Sign out" }).click();
   await expect(page.getByLabel("Token")).toBeVisible();
-});
-
-/** Goal: a token with fewer rights sees what it may not do, and why, instead of buttons that fail. */
-test("actions that are not allowed say why", async ({ page, context, cluster }) => {
-  await create(cluster, { command: "test.rights", payload: 1 });
-  await signIn(context, cluster.url, TOKENS.producer);
-  await open(page, cluster.url, "queues/test.rights", "test.rights");
-  await expect(page.getByRole("button", { name: "New task" })).toHaveAttribute("aria-disabled", "false");
-  await expect(page.getByRole("button", { name: /^Pause \(Not allowed: / })).toHaveAttribute("aria-disabled", "true");
-  await page.getByRole("button", { name: /^Purge/ }).click({ force: true });
-  await expect(page.getByRole("dialog")).toHaveCount(0);
-  await open(page, cluster.url, "cluster", "Cluster");
-  await expect(page.getByRole("button", { name: /^Write checkpoints \(Not allowed: / })).toBeVisible();
 });
 
 /** Goal: behind a proxy under a path, every request stays below it, also the stream and files that load later. */

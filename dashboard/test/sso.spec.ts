@@ -22,8 +22,8 @@ async function serve(identity: IdentityProvider, nodes: number, change = (yaml: 
   const file = join(folder, "codeq.yaml");
   writeFileSync(file, change(own), { mode: 0o600 });
   try {
-    // Without the tokens of the other tests.
-    return await Cluster.start({ nodes, isOpen: true, flags: ["--config", file] });
+    // Without the tokens of the other tests. Only a demonstration accepts an issuer without https.
+    return await Cluster.start({ nodes, isOpen: true, flags: ["--config", file, "--env", "dev"] });
   } finally {
     rmSync(folder, { recursive: true });
   }

@@ -65,6 +65,7 @@ test("times of schedules @quick", () => {
   ] as const)
     expect(whenText({ cron })).toBe(text);
   expect(whenText({ intervalSeconds: 900 })).toBe("Every 15 min");
+  expect(whenText({ intervalSeconds: 907_200 })).toBe("Every 10 d 12 h");
   expect(wallTime("2026-01-31T02:30:00+09:00")).toBe("Sat 2026-01-31 02:30");
 });
 

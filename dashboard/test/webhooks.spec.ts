@@ -16,7 +16,7 @@ test("send a result to its webhook again", async ({ dashboard, cluster }) => {
   await open(dashboard, cluster.url, "webhooks?state=FAILED", "Webhooks");
   const row = dashboard.getByRole("row", { name: /test.hooked/ });
   await expect(row).toContainText("503");
-  await row.getByRole("button", { name: "Send again" }).click();
+  await row.getByRole("button", { name: "Send again" }).dblclick();
   await expect.poll(() => statuses).toEqual([204]);
   await expect(row).toContainText("502");
   await dashboard.getByRole("button", { name: "Send all again" }).click();

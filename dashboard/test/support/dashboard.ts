@@ -92,11 +92,22 @@ export async function work(
   await call(cluster.url, token, `v1/codeq/tasks/${task.id}/${"result" in outcome ? "result" : "nack"}`, report);
 }
 
+/** Sends a request that must succeed. */
+export async function send<T>(
+  cluster: Cluster,
+  token: string,
+  path: string,
+  body?: object,
+  method?: string,
+): Promise<T> {
+  const answer = await call<T>(cluster.url, token, `v1/codeq/${path}`, body, undefined, method);
+  if (answer === undefined) throw new Error(`the server refused ${path}`);
+  return answer;
+}
+
 /** Creates a task and returns its id. */
 export async function create(cluster: Cluster, task: object): Promise<string> {
-  const created = await call<{ id: string }>(cluster.url, TOKENS.admin, "v1/codeq/tasks", task);
-  if (created === undefined) throw new Error("the task was not created");
-  return created.id;
+  return (await send<{ id: string }>(cluster, TOKENS.admin, "tasks", task)).id;
 }
 
 /** Opens the command of a dialog. */

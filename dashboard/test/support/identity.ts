@@ -1,5 +1,5 @@
 /** A real OpenID Connect provider, `oidc-provider`, on a free loopback port. It sends no CORS headers. */
-import { generateKeyPairSync, sign } from "node:crypto";
+import { createHash, generateKeyPairSync, sign } from "node:crypto";
 import { type IncomingMessage, type ServerResponse, createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 
@@ -56,6 +56,14 @@ export class IdentityProvider {
       { ...client, client_id: CLIENTS.public, token_endpoint_auth_method: "none" },
     ];
     this.provider = new Provider(this.url, { ...this.configuration(), ...changes, clients });
+    // This library omits `at_hash` in the code flow, where it is optional. The setting `userInfo` requires it.
+    this.provider.use(async (context, next) => {
+      await next();
+      const tokens = context.body as { id_token?: string; access_token: string } | undefined;
+      if (tokens?.id_token === undefined) return;
+      const hash = createHash("sha256").update(tokens.access_token).digest().subarray(0, 16).toString("base64url");
+      tokens.id_token = changed(tokens.id_token, () => ({ at_hash: hash }));
+    });
     this.provider.on("grant.success", (context) => this.events.push(String(context.oidc.params?.grant_type)));
     this.provider.on("grant.revoked", () => this.events.push("revoked"));
     this.accounts.clear();
@@ -66,11 +74,7 @@ export class IdentityProvider {
 
   /** The same token as if it had been issued two hours ago, so that no test waits for an expiry. */
   aged(token: string): string {
-    const [header = "", payload = ""] = token.split(".");
-    const claims = JSON.parse(Buffer.from(payload, "base64url").toString()) as { iat: number; exp: number };
-    const old = JSON.stringify({ ...claims, iat: claims.iat - 7200, exp: claims.exp - 7200 });
-    const message = `${header}.${Buffer.from(old).toString("base64url")}`;
-    return `${message}.${sign("sha256", Buffer.from(message), KEY).toString("base64url")}`;
+    return changed(token, ({ iat, exp }) => ({ iat: iat - 7200, exp: exp - 7200 }));
   }
 
   async stop(): Promise<void> {
@@ -109,6 +113,14 @@ export class IdentityProvider {
       },
     };
   }
+}
+
+/** Signs a token again, with some other claims. */
+function changed(token: string, change: (claims: { iat: number; exp: number }) => object): string {
+  const [header = "", payload = ""] = token.split(".");
+  const claims = JSON.parse(Buffer.from(payload, "base64url").toString()) as { iat: number; exp: number };
+  const message = `${header}.${Buffer.from(JSON.stringify({ ...claims, ...change(claims) })).toString("base64url")}`;
+  return `${message}.${sign("sha256", Buffer.from(message), KEY).toString("base64url")}`;
 }
 
 /** Asks for an account, and consents to everything. */
