@@ -81,11 +81,7 @@ test("cancel ready, completed and waiting tasks", async ({ dashboard, cluster })
   ];
   await send(cluster, TOKENS.admin, "batches", { tasks });
   await open(dashboard, cluster.url, `tasks?command=${command}`, "Tasks");
-  await expect(dashboard.getByRole("row", { name: command })).toHaveText([
-    /Waiting|Ready/,
-    /Waiting|Ready/,
-    /Completed/,
-  ]);
+  await expect(dashboard.getByRole("row", { name: command })).toHaveText([/Ready/, /Completed/, /Waiting/]);
   await dashboard.getByRole("checkbox", { name: "Select all tasks of this page" }).check();
   await button(dashboard, "Cancel").click();
   const dialog = dashboard.getByRole("dialog");
