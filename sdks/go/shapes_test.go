@@ -36,7 +36,7 @@ var shapes = []struct {
 	{ErrorVariant{}, "ErrorVariant", ``},
 	{Event{}, "TaskEvent", `actor count delayMs errorStack errorType from leaseMs position tenantId to type`},
 	{NewArtifact{}, "NewArtifact", ``},
-	{Operation{}, "Operation", `estimatedTotal finishedAt request sampleIds startedAt startedBy updatedAt`},
+	{Operation{}, "Operation", `commands estimatedTotal finishedAt request sampleIds startedAt startedBy tenantId updatedAt`},
 	{OperationHold{}, "OperationHold", ``},
 	{Policy{}, "TopicPolicy", ``},
 	{PolicyBackoff{}, "TopicBackoff", ``},
@@ -49,7 +49,7 @@ var shapes = []struct {
 	{QueuePolicy{}, "Topic", `createdAt tenantId topicId updatedAt`},
 	{Quota{}, "TenantQuota", `warnings`},
 	{QuotaUsage{}, "QuotaUsage", `warnings`},
-	{Schedule{}, "Schedule", `blocked countsFromStart createdAt lastSkipped task updatedAt`},
+	{Schedule{}, "Schedule", `blocked countsFromStart createdAt lastSkipped task updatedAt version`},
 	{ScheduleRun{}, "LastRun NextRun", `local`},
 	{ShardUsage{}, "ShardUsage", ``},
 	{Task{}, "Task ResultRecord", `attempt completedAt deadLetterTopic errorSummary idempotencyMode

@@ -13,7 +13,7 @@ use crate::roles::{Membership, Role, Roles};
 /// The settings that apply to the tokens of all providers.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// Tenant of tokens without a tenant claim. `None`: the subject is the tenant.
+    /// Tenant of tokens without a tenant claim. `None`: the subject of a static token is its tenant.
     pub default_tenant: Option<String>,
     /// Whether administrators of a tenant also have the cluster role `operator`.
     pub admin_is_operator: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Identity {
     pub(crate) subject: String,
     /// The claim `codeq_binding`. It only takes rights away, so it also applies beside the rules of an issuer.
     pub(crate) binding: Option<Value>,
-    /// The end of the token, in seconds since 1970. `None`: it has none.
+    /// The end of the token, in seconds since 1970. `None`: it is a static token.
     pub(crate) until: Option<u64>,
 }
 

@@ -12,10 +12,8 @@ pub enum Action {
     Identify,
     /// Read nodes, leaders, elections, alarms and the totals of the tenant.
     ViewStatus,
-    /// Read the metrics of the server and of the token's queues.
+    /// Read the metrics of the server and of all tenants.
     Metrics,
-    /// Read the metrics of all tenants.
-    AllMetrics,
     /// Read the events and the settings of the cluster, and the totals of all tenants.
     ViewCluster,
     /// Connect nodes to each other.
@@ -41,7 +39,9 @@ pub enum Action {
     Create,
     /// Cancel and edit single tasks, and change batches and schedules.
     Manage,
-    /// Change queues and policies, redrive tasks, and start operations on many tasks.
+    /// Redrive, rerun and skip tasks, cancel many, and pause queues.
+    Control,
+    /// Delete tasks and queues, and change policies.
     Administer,
 
     /// Open a worker's stream. Each of its messages has an action of its own.
@@ -101,9 +101,8 @@ impl Action {
 
     pub(crate) fn side(self) -> Side {
         match self {
-            Action::ReadValues | Action::Inspect | Action::Create | Action::Manage | Action::Administer => {
-                Side::Producers
-            }
+            Action::ReadValues | Action::Inspect | Action::Create | Action::Manage => Side::Producers,
+            Action::Control | Action::Administer => Side::Producers,
             _ if self.is_work() => Side::Workers,
             _ => Side::Either,
         }

@@ -167,7 +167,7 @@ impl Authenticator {
         if self.is_open() {
             return (Ok(self.anybody.clone()), Diagnosis::default());
         }
-        let owner = self.identify(Action::Metrics, credentials).await;
+        let owner = self.identify(Action::Identify, credentials).await;
         let diagnosis = match (&owner, token_of(credentials.authorization)) {
             (_, Err(problem)) => Diagnosis { reason: problem.detail, ..Diagnosis::default() },
             // The diagnosis would show whether a guess is right.
@@ -180,7 +180,7 @@ impl Authenticator {
             (_, Ok(token)) => self.diagnose(&token),
         };
         let in_tenant =
-            |owner: Arc<Principal>| within(Action::Metrics, owner.clone(), credentials.tenant).unwrap_or(owner);
+            |owner: Arc<Principal>| within(Action::Identify, owner.clone(), credentials.tenant).unwrap_or(owner);
         (owner.map(in_tenant), diagnosis)
     }
 

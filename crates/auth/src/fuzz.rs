@@ -30,7 +30,6 @@ pub fn read(bytes: &[u8]) {
         audience_claims: ["aud", "a.b.c"].map(|name| ClaimName(name.into())).into(),
         algorithms: vec![Algorithm::EdDsa, Algorithm::Rs256],
         clock_skew: 60,
-        needs_expiry: true,
     };
     for token in [TOKEN, std::str::from_utf8(bytes).unwrap_or_default()] {
         let verified = Token::read(token).and_then(|token| token.verify(&expected, &keys, 50));

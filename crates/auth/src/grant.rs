@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::action::Action::{
-    self, Administer, AdministerCluster, AllMetrics, Claim, Complete, Create, Extend, Identify, Inspect, Join, List,
+    self, Administer, AdministerCluster, Claim, Complete, Control, Create, Extend, Identify, Inspect, Join, List,
     Manage, Metrics, Nack, Operate, Read, ReadPayloads, ReadTask, ReadValues, Release, ViewCluster, ViewStatus, Work,
 };
 use crate::binding::{Binding, Policy};
@@ -25,15 +25,16 @@ pub(crate) struct Grant {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Actions(u32);
 
-const STATUS: Actions = Actions::of(&[Identify, ViewStatus, Metrics]);
+const STATUS: Actions = Actions::of(&[Identify, ViewStatus]);
 /// The reads of one object.
 const LOOKUPS: Actions = Actions::of(&[ReadTask, Read, ReadPayloads]);
 const READS: Actions = STATUS.and(LOOKUPS).with(&[List]);
 const OBSERVER: Actions = STATUS.with(&[ReadTask, Read, List, Inspect]);
 const VIEWER: Actions = READS.with(&[ReadValues, Inspect]);
 const PRODUCER: Actions = READS.with(&[ReadValues, Create, Manage]);
-const ADMIN: Actions = PRODUCER.with(&[Inspect, Administer]);
-const CLUSTER_VIEWER: Actions = STATUS.with(&[AllMetrics, ViewCluster]);
+const APPLICATION: Actions = PRODUCER.with(&[Inspect, Control]);
+const ADMIN: Actions = APPLICATION.with(&[Administer]);
+const CLUSTER_VIEWER: Actions = STATUS.with(&[Metrics, ViewCluster]);
 const OPERATOR: Actions = CLUSTER_VIEWER.and(ADMIN).with(&[Join, Operate]);
 /// What remains of the roles of a token that is bound to one queue, beside the actions of its policy.
 const BOUND: Actions = Actions::of(&[Identify, ReadTask, ReadPayloads]);
@@ -83,8 +84,8 @@ impl Grant {
 
     fn of_cluster(role: ClusterRole) -> Grant {
         let actions = match role {
-            ClusterRole::Metrics => Actions::of(&[Metrics, AllMetrics]),
-            ClusterRole::Join => Actions::of(&[Metrics, Join]),
+            ClusterRole::Metrics => Actions::of(&[Metrics]),
+            ClusterRole::Join => Actions::of(&[Join]),
             ClusterRole::Viewer => CLUSTER_VIEWER,
             ClusterRole::Operator => OPERATOR,
             ClusterRole::Admin => OPERATOR.with(&[AdministerCluster]),
@@ -99,6 +100,7 @@ impl Grant {
             Role::Viewer => everything(VIEWER),
             Role::ProducerWithQueues => everything(STATUS.and(LOOKUPS).with(&[ReadValues, Create, Manage])),
             Role::Producer => everything(PRODUCER),
+            Role::Application => everything(APPLICATION),
             Role::Admin => everything(ADMIN),
             Role::Worker => {
                 let scoped = Action::SCOPES.into_iter().filter(|(_, scope)| member.scopes.contains(*scope));

@@ -45,7 +45,7 @@ impl Issuer {
         let mut token = Token::read(token)?;
         let until = token.verify(&self.expected, &keys.keys, now)?;
         self.add_user_info(&mut token, &digest, now)?;
-        let accepted = self.mapping.accept(&token.claims, Some(until).filter(|until| *until != u64::MAX), &self.rules);
+        let accepted = self.mapping.accept(&token.claims, Some(until), &self.rules);
         let result = read(&accepted);
         keys.remember(digest, accepted, until.min(now + REMEMBERED));
         Ok(result)
@@ -103,11 +103,6 @@ impl Issuer {
     /// Whether the keys pass another machine without encryption.
     pub fn is_readable(&self) -> bool {
         self.client.is_readable(self.url())
-    }
-
-    /// Whether tokens without an expiry time are accepted.
-    pub fn is_endless(&self) -> bool {
-        !self.expected.needs_expiry
     }
 
     /// The URL of the key set, or of the discovery document that names it.

@@ -65,12 +65,11 @@ fn list_or_empty<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Vec
 struct Defaults {
     audience: &'static [&'static str],
     algorithms: &'static [Algorithm],
-    require_exp: bool,
 }
 
-const OF_ISSUERS: Defaults = Defaults { audience: &["codeq"], algorithms: &Algorithm::ALL, require_exp: true };
+const OF_ISSUERS: Defaults = Defaults { audience: &["codeq"], algorithms: &Algorithm::ALL };
 const OF_PROVIDER: Defaults =
-    Defaults { audience: &[], algorithms: &[Algorithm::Rs256, Algorithm::Rs384, Algorithm::Rs512], require_exp: false };
+    Defaults { audience: &[], algorithms: &[Algorithm::Rs256, Algorithm::Rs384, Algorithm::Rs512] };
 
 /// A duration: a text such as `60s`, or nanoseconds, as in codeQ.
 #[derive(Deserialize)]
@@ -91,7 +90,7 @@ impl Length {
     }
 }
 
-/// Reads `auth.issuers`: a JSON list of issuers, or a single one. An issuer is an object, or only its URL.
+/// Reads `auth.issuers`: a JSON list of issuers, or a single one.
 ///
 /// # Errors
 /// The reason, with the number of the issuer.
@@ -107,7 +106,9 @@ pub fn read_issuers(text: &str, rules: &Rules) -> Result<Vec<Arc<Issuer>>, Strin
     }
     let read = |one: Value| {
         let one = if one.is_string() { json!({"issuer": one}) } else { one };
-        Config::deserialize(one).map_err(|error| error.to_string())?.build(&OF_ISSUERS, rules).map(Arc::new)
+        let issuer = Config::deserialize(one).map_err(|error| error.to_string())?.build(&OF_ISSUERS, rules)?;
+        let advice = "rules are required, which say who may do what; see docs/operate/issuers.md";
+        issuer.has_rules().then(|| Arc::new(issuer)).ok_or(advice.to_owned())
     };
     (1..).zip(listed).map(|(number, one)| read(one).map_err(|why| format!("issuer {number}: {why}"))).collect()
 }
@@ -120,7 +121,7 @@ pub(crate) fn read_provider(json: &str, rules: &Rules) -> Result<Issuer, String>
     let config = serde_json::from_str::<Config>(json).map_err(|error| {
         format!(
             "invalid config at line {} column {}; expected an object with issuer and audience, and optionally jwksUrl, \
-             clockSkew, httpTimeout, requireExp, algorithms and the other members of auth.issuers",
+             clockSkew, httpTimeout, algorithms and the other members of auth.issuers",
             error.line(),
             error.column()
         )
@@ -133,6 +134,9 @@ impl Config {
         let issuer = self.issuer.trim().to_owned();
         if issuer.is_empty() {
             return Err("issuer is required".into());
+        }
+        if self.require_exp == Some(false) {
+            return Err("requireExp cannot be false, because every token of an issuer must expire".into());
         }
         let audiences = names(self.audience, defaults.audience).ok_or("audience is required")?;
         let audience_claims = names(self.audience_claim, &["aud"]).ok_or("audienceClaim must name a claim")?;
@@ -166,7 +170,6 @@ impl Config {
             audience_claims: audience_claims.into_iter().map(ClaimName).collect(),
             algorithms: algorithms.unwrap_or_else(|| defaults.algorithms.to_vec()),
             clock_skew: clock_skew.as_secs(),
-            needs_expiry: self.require_exp.unwrap_or(defaults.require_exp),
         };
         let user_info = self.user_info.then(UserInfo::new);
         Ok(Issuer { expected, mapping, rules: rules.clone(), client, cache: KeyCache::default(), user_info })
@@ -219,14 +222,15 @@ mod tests {
     const URL: &str = "https://id.example";
 
     #[test]
-    fn the_url_of_an_issuer_is_enough() {
-        for text in [URL.into(), json!([URL]).to_string(), json!({"issuer": URL}).to_string()] {
+    fn the_url_and_the_rules_of_an_issuer_are_enough() {
+        let issuer = json!({"issuer": URL, "rules": [{"tenant": "acme", "role": "producer"}]});
+        for text in [json!([issuer]).to_string(), issuer.to_string()] {
             let issuers = read_issuers(&text, &Rules::default()).unwrap();
             let [issuer] = &issuers[..] else { panic!("{text} has one issuer") };
             assert_eq!(issuer.url().as_str(), "https://id.example/.well-known/openid-configuration");
             assert_eq!((issuer.name(), &issuer.expected.audiences[..]), (URL, &["codeq".to_owned()][..]));
-            assert!(!issuer.is_endless());
         }
+        assert!(read_issuers(URL, &Rules::default()).unwrap_err().contains("rules are required"));
     }
 
     #[test]
@@ -242,6 +246,8 @@ mod tests {
             (json!({"audience": 7}), "put numbers in quotes"),
             (json!({"algorithms": ["ES512"]}), "unknown variant `ES512`, expected one of `RS256`"),
             (json!({"rules": null}), "0 rules"),
+            (json!({}), "rules are required"),
+            (json!({"requireExp": false}), "every token of an issuer must expire"),
             (json!({"issuer": "http://id.example", "tokenFile": "token"}), "tokenFile requires https"),
             (json!({"discoveryUrl": "id:8080"}), "discoveryUrl must be an http"),
             (json!({"proxy": "proxy:3128"}), "proxy must be a URL such as"),
@@ -254,7 +260,7 @@ mod tests {
             (json!({"issuer": "http://localhost", "caFile": "ca.crt"}), "caFile requires https"),
         ] {
             issuer.as_object_mut().unwrap().entry("issuer").or_insert(URL.into());
-            let text = refusal(&json!([URL, issuer]).to_string());
+            let text = refusal(&json!([{"issuer": URL, "rules": [{"role": "producer"}]}, issuer]).to_string());
             assert!(text.starts_with("issuer 2: ") && text.contains(why), "{text}");
         }
     }

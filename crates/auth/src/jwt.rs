@@ -37,8 +37,6 @@ pub(crate) struct Expected {
     pub(crate) algorithms: Vec<Algorithm>,
     /// Tolerance for the clock of the issuer, in seconds.
     pub(crate) clock_skew: u64,
-    /// Whether a token must have an expiry time.
-    pub(crate) needs_expiry: bool,
 }
 
 /// The reason why a token was refused. The holder of the token can read it, so it repeats a configured value only
@@ -182,8 +180,7 @@ pub(crate) fn check_claims(claims: &Map<String, Value>, expected: &Expected, now
     match time(claims, "exp")? {
         Some(expiry) if expiry.saturating_add(*clock_skew) <= now => Err(InvalidToken::Expired(now - expiry)),
         Some(expiry) => Ok(expiry.saturating_add(*clock_skew)),
-        None if expected.needs_expiry => refuse("it has no expiry time"),
-        None => Ok(u64::MAX),
+        None => refuse("it has no expiry time"),
     }
 }
 

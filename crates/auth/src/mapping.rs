@@ -240,8 +240,9 @@ mod tests {
             vec![json!({"when": {"teams.tenant": "{tenant}", "teams.role": "{role}", "teams.queue": "{queue}"}})];
         rules.extend(ClusterRole::NAMES.map(|(_, role)| json!({"when": {"teams.cluster": role}, "clusterRole": role})));
         let mapping = mapping(&json!(rules)).unwrap();
-        let of_cluster = [Identify, ViewStatus, Metrics, AllMetrics, ViewCluster, Join, Operate, AdministerCluster];
-        let of_tenant = [ReadTask, ReadPayloads, ReadValues, Read, List, Inspect, Create, Manage, Administer, Work];
+        let of_cluster = [Identify, ViewStatus, Metrics, ViewCluster, Join, Operate, AdministerCluster];
+        let of_tenant =
+            [ReadTask, ReadPayloads, ReadValues, Read, List, Inspect, Create, Manage, Control, Administer, Work];
         let actions = [&of_cluster[..], &of_tenant, &crate::Action::SCOPES.map(|(action, _)| action)].concat();
         for seed in 0..500 {
             let mut random = base::rng::SplitMix::new(seed);

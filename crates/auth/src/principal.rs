@@ -151,10 +151,11 @@ impl Principal {
         if tenants.len() > 1 { tenants.into_iter().collect() } else { Vec::new() }
     }
 
-    /// The name of the strongest of the roles `admin`, `viewer` and `observer` whose rights it has.
+    /// The name of the strongest of the roles `admin`, `application`, `viewer` and `observer` whose rights it has.
     pub fn role(&self) -> Option<&'static str> {
         match (self.may(Action::Administer), self.may(Action::Inspect), self.may_in_all(Action::ReadPayloads)) {
             (true, ..) => Some("admin"),
+            _ if self.may(Action::Control) => Some("application"),
             (_, true, true) => Some("viewer"),
             (_, true, false) => Some("observer"),
             (_, false, _) => None,

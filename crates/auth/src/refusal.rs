@@ -23,6 +23,8 @@ pub(crate) enum Refusal {
     MappedTenant(&'static str),
     /// The token lacks claims that a worker needs. Contains codeQ's message.
     WorkerClaims(&'static str),
+    /// The token of an issuer names no tenant.
+    NoTenant,
     /// The claim that binds the token to a queue is invalid, or contradicts other claims. Contains the reason.
     Binding(&'static str),
 }
@@ -34,7 +36,9 @@ impl Refusal {
             Refusal::Unknown | Refusal::OfProducer | Refusal::OfWorker => (Code::InvalidCredentials, "invalid token"),
             Refusal::Expired => (Code::TokenExpired, "invalid token"),
             Refusal::NoSubject => (Code::InvalidCredentials, "workerId is required"),
-            Refusal::Tenant | Refusal::MappedTenant(_) => (Code::TenantInvalid, "invalid tenant claims"),
+            Refusal::Tenant | Refusal::NoTenant | Refusal::MappedTenant(_) => {
+                (Code::TenantInvalid, "invalid tenant claims")
+            }
             Refusal::NoRole => (Code::RoleRequired, "the token has no role"),
             Refusal::WorkerClaims(error) => (Code::WorkerClaimsMissing, error),
             Refusal::Binding(_) => (Code::EventTypeNotAllowed, "binding_scope_denied"),
@@ -45,6 +49,9 @@ impl Refusal {
     /// The reason as a sentence.
     pub(crate) fn detail(self) -> String {
         match self {
+            Refusal::NoTenant => {
+                "the token names no tenant; add the claim tenantId, or set auth.defaultTenant on the server".into()
+            }
             Refusal::Unknown | Refusal::NoSubject => {
                 "the token is invalid; codeq token explain shows the reason".into()
             }

@@ -47,13 +47,16 @@ pub(crate) enum Role {
     /// A token of the producers' provider that names queues and no role. It acts as a producer, but lists only these.
     ProducerWithQueues,
     Producer,
+    /// A producer that also redrives, cancels and pauses, but deletes nothing.
+    Application,
     Admin,
 }
 
 impl Role {
-    pub(crate) const NAMES: [(Role, &'static str); 5] = [
+    pub(crate) const NAMES: [(Role, &'static str); 6] = [
         (Role::Producer, "producer"),
         (Role::Worker, "worker"),
+        (Role::Application, "application"),
         (Role::Admin, "admin"),
         (Role::Viewer, "viewer"),
         (Role::Observer, "observer"),
@@ -65,7 +68,7 @@ impl Role {
     }
 
     pub(crate) fn produces(self) -> bool {
-        matches!(self, Role::ProducerWithQueues | Role::Producer | Role::Admin)
+        matches!(self, Role::ProducerWithQueues | Role::Producer | Role::Application | Role::Admin)
     }
 
     pub(crate) fn only_reads(self) -> bool {

@@ -1,4 +1,4 @@
-//! The standard claims: those of codeQ, which static tokens have, and the tokens of issuers without rules.
+//! The standard claims: those of codeQ, which static tokens have, and those of a provider `jwks` without rules.
 
 use std::collections::BTreeSet;
 
@@ -61,6 +61,9 @@ impl Claims {
     /// A token is a producer if the provider of producers knows it, and a worker if it has queues. A read-only role
     /// prevents both, unless the token also names a stronger one.
     fn roles(&self, side: Side, rules: &Rules) -> Result<Roles, Refusal> {
+        if self.cluster_role == Some(ClusterRole::Metrics) && self.roles.is_empty() && self.tenants.is_empty() {
+            return Ok(Roles { cluster: [ClusterRole::Metrics].into(), ..Roles::default() });
+        }
         let scopes: BTreeSet<String> = self.scopes.iter().cloned().collect();
         let only_reads = !self.roles.is_empty() && self.roles.iter().all(|role| role.only_reads());
         let mut roles = self.roles.clone();
@@ -86,6 +89,8 @@ impl Claims {
         let tenant = match self.tenants.split_first() {
             Some((first, rest)) if rest.iter().all(|other| other.trim() == first.trim()) => first.trim(),
             Some(_) => return Err(Refusal::Tenant),
+            // The users of an issuer can often choose their subject, and so could enter any tenant.
+            None if self.identity.until.is_some() => rules.default_tenant.as_deref().ok_or(Refusal::NoTenant)?,
             None => rules.default_tenant.as_deref().unwrap_or(self.identity.subject.trim()),
         };
         if is_tenant(tenant) { Ok(tenant) } else { Err(Refusal::Tenant) }

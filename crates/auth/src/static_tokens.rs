@@ -75,7 +75,7 @@ impl Config {
             ignored.push("raw.clusterRole (unknown role)".into());
         }
         if self.raw.contains_key("role") && Claims::read(&self.raw).roles.is_empty() {
-            ignored.push("raw.role (unknown role; use admin, viewer or observer)".into());
+            ignored.push("raw.role (unknown role; use admin, application, viewer or observer)".into());
         }
         ignored.extend(self.tokens.iter().flat_map(Config::ignored));
         ignored
@@ -85,7 +85,7 @@ impl Config {
 /// Maximum number of tokens of a provider. Each request is compared with all of them.
 const TOKENS_MAX: usize = 1_000;
 
-/// Tokens with fewer bytes cause a warning.
+/// Tokens with fewer bytes are weak.
 pub(crate) const SHORT: usize = 16;
 
 /// Tokens from public examples, of codeQ and other programs.
@@ -185,6 +185,13 @@ impl StaticToken {
         let Config { token, token_sha256, subject, scopes, event_types, raw, .. } = config;
         let given = |text: Option<String>| text.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
         let (digest, weakness) = match (given(token), given(token_sha256)) {
+            // This also refuses placeholders such as `${TOKEN}`, whatever their form.
+            (Some(token), None)
+                if !token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte)) =>
+            {
+                let rule = "a token has only letters, digits and -._~+/=; create tokens with codeq credentials create";
+                return Err(format!("static auth: {rule}"));
+            }
             (Some(token), None) => (Sha256::digest(token.as_bytes()).into(), weakness_of(&token)),
             (None, Some(digits)) => {
                 let digest =

@@ -137,7 +137,7 @@ impl Answer {
 /// The inner error refuses the token. The outer one is a failure of the issuer.
 async fn ask(client: &IssuerClient, question: &Question<'_>) -> Result<Result<Box<[u8]>, &'static str>, String> {
     if !question.is_own_access_token() {
-        return Ok(Err("its access token was not issued with it (at_hash)"));
+        return Ok(Err("it has no claim at_hash that matches its access token, which userInfo requires"));
     }
     let (connection, document) = client.discover().await?;
     let url = document.user_info_endpoint()?;
@@ -154,10 +154,10 @@ async fn ask(client: &IssuerClient, question: &Question<'_>) -> Result<Result<Bo
 }
 
 impl Question<'_> {
-    /// Whether the access token has the hash in the claim `at_hash`, if there is one (section 3.1.3.8). The user's
+    /// Whether the access token has the hash in the claim `at_hash` (section 3.1.3.8). The user's
     /// access token for another application could otherwise bring the roles of that application.
     fn is_own_access_token(&self) -> bool {
-        let Some(expected) = self.claims.get("at_hash") else { return true };
+        let Some(expected) = self.claims.get("at_hash") else { return false };
         let token = self.access_token;
         // The lengths differ, so the signed claim itself selects the function.
         let hashes = [Sha256::digest(token).to_vec(), Sha384::digest(token).to_vec(), Sha512::digest(token).to_vec()];

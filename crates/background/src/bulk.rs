@@ -14,6 +14,7 @@ use queue::bulk::steps::Ahead;
 use queue::bulk::{BulkId, BulkKind, BulkState, Operation};
 use queue::listing::{Listing, PAGE_BYTES_MAX, Place, Reached};
 use service::batches::bars::redrive_bars;
+use service::bulk::Notes;
 use service::bulk::request::plan_of;
 use service::operations::{self, Proposal};
 use service::queries;
@@ -122,7 +123,8 @@ impl BulkSteps {
 
     /// Runs the next step of an operation. Returns `false` if it failed and must be retried.
     async fn advance(&mut self, shard: ShardId, operation: &Operation) -> bool {
-        let key = (shard, operation.id);
+        let (key, notes) = ((shard, operation.id), Notes::of(operation));
+        let operation = &notes.backdate(shard, operation);
         let mut plan = match plan_of(operation, self.rate_max) {
             Ok(plan) => plan,
             Err(problem) => {
@@ -158,6 +160,7 @@ impl BulkSteps {
         let Some((found, places, reached)) = self.find(shard, listing).await else { return false };
         let Some(run) = self.runs.get_mut(&key) else { return false };
         let Some(mut page) = run.ahead.page(operation, found, places, &reached) else { return true };
+        notes.bound(shard, operation, &mut page);
         run.due = Instant::now() + pace;
         run.last_step = Some((Instant::now(), operation.processed));
         if plan.asks_batches() {

@@ -123,7 +123,7 @@ pub(crate) enum Command {
     Export(moving::ExportArgs),
     /// Create the tasks, schedules and queue policies in the file of an export.
     ///
-    /// Repeat an interrupted import: it continues from FILE.position, and creates no duplicates.
+    /// Repeat an interrupted import: it continues, and creates no duplicates.
     #[command(after_help = "Example:\n  codeq import tasks.jsonl")]
     Import(moving::ImportArgs),
     /// Stream task and queue events.

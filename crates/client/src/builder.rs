@@ -86,8 +86,8 @@ impl Builder {
         self
     }
 
-    /// Sets the trusted certificate authorities and the client certificate for `https://` endpoints. The client does
-    /// not use the system's certificate store.
+    /// Sets the trusted certificate authorities and the client certificate for `https://` endpoints. By default, the
+    /// client trusts the system's authorities.
     #[must_use]
     pub fn tls(mut self, tls: ClientTls) -> Builder {
         self.tls = Some(tls);

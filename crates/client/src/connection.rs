@@ -155,7 +155,7 @@ impl Pieces {
 
 impl Endpoint {
     /// # Errors
-    /// `Error::Unusable` if `url` is invalid, or if it uses `https://` and `tls` is not set.
+    /// `Error::Unusable` if `url` is invalid. Without `tls`, `https://` needs the system's certificate authorities.
     pub(crate) fn new(url: &str, tls: Option<&ClientTls>) -> Result<Endpoint, Error> {
         let bad = |why: &str| Error::unusable(&format!("invalid endpoint {url:?}"), why);
         if let Some(path) = url.strip_prefix(SOCKET) {
@@ -186,11 +186,11 @@ impl Endpoint {
         let address = format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(port));
         let transport = match (scheme, tls) {
             ("http", _) => Transport::Plain(address),
-            (_, Some(tls)) => {
+            (_, tls) => {
                 let name = authority.host().trim_matches(['[', ']']).to_owned();
-                Transport::Encrypted { address, name, tls: tls.clone() }
+                let tls = tls.cloned().map_or_else(ClientTls::to_others, Ok).map_err(|why| bad(&why.to_string()))?;
+                Transport::Encrypted { address, name, tls }
             }
-            (_, None) => return Err(bad("https:// requires the certificate of the server's certificate authority")),
         };
         let host = HeaderValue::from_str(authority.as_str()).map_err(|_| bad("not a URL"))?;
         let prefix = uri.path().trim_end_matches('/').to_owned();
@@ -434,7 +434,7 @@ mod tests {
         }
         let socket = Endpoint::new("unix:/run/codeq.sock", None).expect("it can be used");
         assert!(matches!(&socket.transport, Transport::Socket(path) if path.ends_with("codeq.sock")), "{}", socket.url);
-        for bad in ["", "unix:", "ftp://a", "https://a", "http://", "http://me:secret@a", "a b"] {
+        for bad in ["", "unix:", "ftp://a", "http://", "http://me:secret@a", "a b"] {
             assert!(matches!(Endpoint::new(bad, None), Err(Error::Unusable(_))), "{bad:?}");
         }
     }

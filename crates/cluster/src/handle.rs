@@ -299,6 +299,7 @@ impl<S: StateMachine> Handle<S> {
             alarms: self.state.health.alarms.all(now),
             free_bytes: Some(self.state.health.space.lock().free).filter(|free| *free > 0),
             measured: *self.state.health.measured.lock(),
+            hold: *self.state.health.held_until.lock() - now,
             log_bytes: self.state.counters.log_size.load(Ordering::Relaxed),
             skews: self.state.health.skews(),
             contacts: self.state.contacts(),

@@ -97,10 +97,8 @@ pub(crate) fn decide(values: &Values, notices: &mut Vec<Notice>, problems: &mut 
     let beyond = client_addr.filter(|other| !other.ip().is_loopback());
     let is_local =
         addr.ip().is_loopback() && beyond.is_none() && grpc_addrs.iter().all(|other| other.ip().is_loopback());
-    tell_of_tokens(producer.as_ref(), worker.as_ref(), is_for_development(values), notices);
-    for issuer in &issuers {
-        tell_of_issuer(issuer, "tokens", "set requireExp", notices);
-    }
+    tell_of_tokens(producer.as_ref(), worker.as_ref(), notices);
+    notices.extend(issuers.iter().filter_map(|issuer| weakness_of(issuer, "tokens")));
     for side in [&mut producer, &mut worker].into_iter().filter(|_| !issuers.is_empty()) {
         side.get_or_insert_default().add_issuers(&issuers);
     }
@@ -263,35 +261,37 @@ pub(crate) fn resolve(given: &Address, for_everybody: bool) -> Option<SocketAddr
     best.copied()
 }
 
-/// Whether `env` was explicitly set to `dev`. Weak secrets then cause no warning.
+/// Whether `env` was explicitly set to `dev`.
 pub(crate) fn is_for_development(values: &Values) -> bool {
     values.is_given("env") && values.text("env") == "dev"
 }
 
-/// Adds notices about the weaknesses of an issuer of `tokens`. `advice` says how to require an expiry time.
-fn tell_of_issuer(issuer: &Issuer, tokens: &str, advice: &str, notices: &mut Vec<Notice>) {
-    let name = format!("the issuer of {tokens} with the keys at {}", issuer.url());
-    if issuer.is_readable() {
-        let text = format!("{name} sends its keys without encryption, so that others can replace them; use https");
-        notices.push(Notice::weakness(true, text));
-    }
-    if issuer.is_endless() {
-        notices.push(Notice::warning(format!("{name} may issue tokens that never expire; to refuse them, {advice}")));
+/// Refuses each weakness, except in a declared demonstration. Without `env = dev`, it is then a warning.
+pub(crate) fn judge_weaknesses(values: &Values, notices: &mut [Notice], problems: &mut Vec<String>) {
+    let is_open = values.flag("insecure") || values.text("auth.mode") == "open";
+    let is_strict = values.flag("auth.strict");
+    for notice in notices.iter_mut().filter(|notice| notice.is_weakness) {
+        notice.is_warning = !is_for_development(values);
+        if is_strict {
+            problems.push(format!("{} (auth.strict)", notice.text));
+        } else if notice.is_warning && !is_open {
+            problems.push(format!("{} (for a demonstration, set env = dev)", notice.text));
+        }
     }
 }
 
+/// Returns the weakness of an issuer of `tokens`.
+fn weakness_of(issuer: &Issuer, tokens: &str) -> Option<Notice> {
+    let what = "sends its keys without encryption, so that others can replace them; use https";
+    let text = format!("the issuer of {tokens} with the keys at {} {what}", issuer.url());
+    issuer.is_readable().then(|| Notice::weakness(text))
+}
+
 /// Adds notices about weak tokens and issuers, and about tenants that do not match.
-fn tell_of_tokens(
-    producer: Option<&Provider>,
-    worker: Option<&Provider>,
-    is_for_development: bool,
-    notices: &mut Vec<Notice>,
-) {
+fn tell_of_tokens(producer: Option<&Provider>, worker: Option<&Provider>, notices: &mut Vec<Notice>) {
     for (side, provider) in [("producer", producer), ("worker", worker)] {
         let Some(provider) = provider else { continue };
-        for issuer in provider.issuers() {
-            tell_of_issuer(issuer, &format!("{side} tokens"), "use a jwks provider with requireExp", notices);
-        }
+        notices.extend(provider.issuers().iter().filter_map(|issuer| weakness_of(issuer, &format!("{side} tokens"))));
         let ignored = Vec::from_iter(provider.tokens().ignored()).join(", ");
         if !ignored.is_empty() {
             notices.push(Notice::warning(format!("members of auth.{side}.config without effect: {ignored}")));
@@ -300,8 +300,8 @@ fn tell_of_tokens(
         weaknesses.sort_unstable();
         weaknesses.dedup();
         for weakness in weaknesses {
-            let text = format!("weak token: a token in auth.{side}.config {weakness}; use a long random token");
-            notices.push(Notice::weakness(!is_for_development, text));
+            let text = format!("a token in auth.{side}.config {weakness}; create tokens with codeq credentials create");
+            notices.push(Notice::weakness(text));
         }
     }
     if let (Some(producer), Some(worker)) = (producer, worker) {

@@ -10,7 +10,7 @@ use queue::{Backoff, BackoffPolicy, Policy};
 use crate::access::{self, Access};
 use crate::cluster::Meeting;
 use crate::files::Files;
-use crate::kinds::{KIB, LEVELS, networks};
+use crate::kinds::{DAY, KIB, LEVELS, networks};
 use crate::notice::{Notice, Refused};
 use crate::settings::{
     ArtifactSettings, BackupSettings, DashboardMode, DashboardSettings, Dialect, GrpcSettings, HttpSettings, Limits,
@@ -24,6 +24,9 @@ use auth::rate_limits::{Rate, Rates};
 
 /// Default leader lease, unless the election timeout requires a shorter one.
 const LEADER_LEASE: Millis = Millis(400);
+
+/// The retention of dead letters without a time: a thousand years, which members of every release can apply.
+const UNTIL_HANDLED: Millis = Millis(1_000 * 365 * DAY);
 
 /// The configuration of a server process.
 #[derive(Clone, Debug)]
@@ -69,7 +72,7 @@ impl Reading {
     pub fn configuration(&self) -> Result<Configuration, Refused> {
         let values = &self.values;
         let (mut notices, mut problems) = (self.notices.clone(), self.problems.clone());
-        notices.extend(literals::notices(values, &self.tagged_names));
+        literals::check(values, &self.tagged_names, &mut notices, &mut problems);
         let access = access::decide(values, &mut notices, &mut problems);
         // An unreadable directory is reported when the server starts.
         let recorded = cluster::recorded_identity(values.text("dataDir").as_ref()).ok().flatten();
@@ -77,15 +80,12 @@ impl Reading {
         let tracing = traces::decide(values, &mut notices, &mut problems);
         check_combinations(values, &mut problems);
         webhooks::check(values, &mut notices, &mut problems);
-        sso::check(values, &access.auth, &mut notices, &mut problems);
+        sso::check(values, &access.auth, &mut problems);
         memory::check(values, memory::limit(), &mut notices, &mut problems);
         if let Some(recorded) = &recorded {
             check_directory(values, recorded, &mut problems);
         }
-        if values.flag("auth.strict") {
-            let weaknesses = notices.iter().filter(|notice| notice.is_weakness);
-            problems.extend(weaknesses.map(|notice| format!("{} (auth.strict)", notice.text)));
-        }
+        access::judge_weaknesses(values, &mut notices, &mut problems);
         if !problems.is_empty() {
             return Err(Refused(problems));
         }
@@ -98,12 +98,8 @@ impl Reading {
         }
         notices.extend(ineffective::notices(values));
         if trusts_role_header(values) && access.auth.open.is_none() {
-            let text = format!(
-                "{} with {}: the request header X-Role: ADMIN makes every producer an administrator of its tenant, as \
-                 in codeQ",
-                values.told("http.dialect"),
-                values.told("env")
-            );
+            let text = "the request header X-Role: ADMIN makes every producer an administrator of its tenant, as in \
+                        codeQ (auth.trustRoleHeader)";
             notices.push(Notice::info(text));
         }
         let log = LogSettings {
@@ -163,7 +159,6 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
             connection_window: u32::try_from(values.number("grpc.connectionWindow")).expect("the table bounds it"),
             ping_interval: values.duration("grpc.pingInterval"),
             drain_grace: values.duration("grpc.drainGrace").min(values.duration("drainTimeout")),
-            enforce_token_expiry: values.maybe_flag("grpc.enforceTokenExpiry").unwrap_or(values.flag("auth.strict")),
             release: match values.text("grpc.releaseOnDisconnect") {
                 "all" => Release::All,
                 "none" => Release::None,
@@ -223,7 +218,6 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
         drain_delay: values.duration("drainDelay"),
         drain_timeout: values.duration("drainTimeout"),
         metrics_enabled: values.flag("metrics.enabled"),
-        metrics_need_token: values.flag("metrics.requireToken"),
         read_only: values.flag("readOnly"),
         spreads_queues: values.flag("spreadQueues"),
         metrics_commands_max: values.count("metrics.maxCommands"),
@@ -252,7 +246,8 @@ fn dialect_of(values: &Values) -> Dialect {
 
 /// Whether codeQ's development mode is on. codeQ enables it by default; here, `env` must be set explicitly.
 fn trusts_role_header(values: &Values) -> bool {
-    dialect_of(values) == Dialect::Codeq && access::is_for_development(values)
+    let by_default = || dialect_of(values) == Dialect::Codeq && access::is_for_development(values);
+    values.maybe_flag("auth.trustRoleHeader").unwrap_or_else(by_default)
 }
 
 /// The rate limit of a bucket. `None`: unlimited.
@@ -330,7 +325,7 @@ fn policy_of(values: &Values) -> Policy {
         retention: Retention {
             completed: values.duration("queue.retention.completed"),
             failed: values.duration("queue.retention.failed"),
-            dead: values.duration("queue.retention.deadLettered"),
+            dead: values.maybe_duration("queue.retention.deadLettered").unwrap_or(UNTIL_HANDLED),
         },
         error_bytes_max: values.count("limits.maxErrorBytes"),
         history_entries_max: u32::try_from(values.number("history.maxEntries")).expect("the table bounds it"),
@@ -354,6 +349,14 @@ fn check_combinations(values: &Values, problems: &mut Vec<String>) {
     ordered("queue.lease.default", "queue.lease.max");
     ordered("queue.backoff.base", "queue.backoff.max");
     ordered("webhook.backoffBase", "webhook.backoffMax");
+    for (name, remedy) in [
+        ("metrics.requireToken", "give the scraper a token with the cluster role metrics"),
+        ("grpc.enforceTokenExpiry", "let the clients of streams renew their tokens"),
+    ] {
+        values.refuse_if(!values.flag(name), &[name], problems, || {
+            format!("{} is not allowed; remove it, and {remedy}", values.told(name))
+        });
+    }
     let (heartbeat, timeout) = ("cluster.heartbeat", "cluster.electionTimeout");
     let fifth = Millis(values.duration(timeout).0 / 5);
     values.refuse_if(values.duration(heartbeat) > fifth, &[heartbeat, timeout], problems, || {

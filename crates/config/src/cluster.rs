@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cluster::forming::Plan;
 use cluster::{Identity, JoinSecret, PeerConfig};
 
-use crate::access::{Access, is_for_development, resolve};
+use crate::access::{Access, resolve};
 use crate::files::PeerFiles;
 use crate::kinds::{Address, PEER_PORT};
 use crate::notice::Notice;
@@ -90,11 +90,16 @@ pub(crate) fn decide(
     let admits_anybody = access.auth.open.is_some() && (is_open_on_purpose || listen.ip().is_loopback());
     if secret.is_none() && encryption.is_none() && !listen.ip().is_loopback() {
         let risk = if admits_anybody { "join the cluster and read all data" } else { "pose as a member" };
-        let text = format!(
-            "the peer port {listen} has no authentication: every host that can connect to it can {risk}; set \
-             cluster.peerCert or cluster.clusterSecret, or cluster.raft = false for a single node"
-        );
-        notices.push(Notice { is_warning: !is_for_development(values), ..Notice::info(text) });
+        let what =
+            format!("the peer port {listen} has no authentication: every host that can connect to it can {risk}");
+        // A running cluster gains its first secret in two rounds. In the first, its nodes only accept the secret.
+        notices.push(match values.is_given(ACCEPTED) {
+            true => Notice::warning(format!("{what}; set {SECRET} when all nodes have {ACCEPTED}")),
+            false => Notice::weakness(format!(
+                "{what}; set {SECRET} or {CERT}, or cluster.raft = false for a single node. In a running cluster, set \
+                 {ACCEPTED} on all nodes first"
+            )),
+        });
     }
     tell(values, &plan, recorded, notices);
     let addresses = values.nodes(LIST).into_iter().flat_map(BTreeMap::values).chain(values.hosts(JOIN));
@@ -126,10 +131,10 @@ pub(crate) fn decide(
 fn check_secrets(values: &Values, notices: &mut Vec<Notice>) {
     for name in [SECRET, ACCEPTED].into_iter().filter(|name| values.maybe_text(name) == Some(PUBLISHED_SECRET)) {
         let text = format!(
-            "weak secret: {name} appears in public examples; create another one with codeq credentials create --only \
+            "{name} appears in public examples; create another one with codeq credentials create --only \
              cluster-secret"
         );
-        notices.push(Notice::weakness(!is_for_development(values), text));
+        notices.push(Notice::weakness(text));
     }
     if values.is_given(ACCEPTED) {
         let text = format!("nodes with {ACCEPTED} can join too; remove it when all nodes have the new {SECRET}");

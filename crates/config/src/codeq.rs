@@ -13,7 +13,7 @@ use crate::values::Origin;
 /// A name from codeQ or another program.
 #[derive(Debug)]
 pub(crate) struct Name {
-    /// Environment variable, or empty.
+    /// Environment variable, or empty. A trailing `*` matches all variables with this prefix.
     pub(crate) variable: &'static str,
     /// Key in the configuration file, or empty. A trailing `*` matches all keys with this prefix.
     pub(crate) key: &'static str,
@@ -27,6 +27,8 @@ enum Becomes {
     Setting { name: &'static str, form: Form, changed: Option<&'static str> },
     /// To several settings, from the members of `PERSISTENCE_CONFIG`.
     Persistence,
+    /// The host of `http.addr`, with the port in `PORT`.
+    Host,
     /// An election timer. The larger of the two values applies.
     Election,
     /// To a setting, unless that is set otherwise.
@@ -57,6 +59,8 @@ enum Form {
     Same,
     /// A storage provider. `pebble` selects `sqlite`.
     Provider,
+    /// True or false, which select one of these values.
+    Switch(&'static str, &'static str),
     /// A port.
     Port,
     /// An integer. As in codeQ, the default applies if it is not positive.
@@ -103,29 +107,27 @@ pub(crate) struct Translated {
     foreign: Vec<String>,
 }
 
+const fn same(name: &'static str) -> Becomes {
+    Becomes::Setting { name, form: Form::Same, changed: None }
+}
+
+const CLIENT_TLS: Becomes = Becomes::Only {
+    allowed: &["none"],
+    why: "no client certificate is requested",
+    refused: "not supported; use http.cert, http.key and http.clientCa, which apply to all ports for clients",
+};
+
 /// All translated names.
 pub(crate) static NAMES: &[Name] = &[
-    Name {
-        variable: "CODEQ_CONFIG_PATH",
-        key: "",
-        becomes: Becomes::Setting { name: "config", form: Form::Same, changed: None },
-    },
+    Name { variable: "CODEQ_CONFIG_PATH", key: "", becomes: same("config") },
     Name {
         variable: "PORT",
         key: "port",
         becomes: Becomes::Setting { name: "http.addr", form: Form::Port, changed: None },
     },
-    Name { variable: "ENV", key: "", becomes: Becomes::Setting { name: "env", form: Form::Same, changed: None } },
-    Name {
-        variable: "LOG_LEVEL",
-        key: "logLevel",
-        becomes: Becomes::Setting { name: "log.level", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "LOG_FORMAT",
-        key: "logFormat",
-        becomes: Becomes::Setting { name: "log.format", form: Form::Same, changed: None },
-    },
+    Name { variable: "ENV", key: "", becomes: same("env") },
+    Name { variable: "LOG_LEVEL", key: "logLevel", becomes: same("log.level") },
+    Name { variable: "LOG_FORMAT", key: "logFormat", becomes: same("log.format") },
     Name {
         variable: "PERSISTENCE_PROVIDER",
         key: "persistenceProvider",
@@ -135,36 +137,12 @@ pub(crate) static NAMES: &[Name] = &[
     Name { variable: "REDIS_ADDR", key: "redisAddr", becomes: Becomes::Ignored("no Redis") },
     Name { variable: "REDIS_PASSWORD", key: "redisPassword", becomes: Becomes::Ignored("no Redis") },
     Name { variable: "KVROCKS_PASSWORD", key: "kvrocksPassword", becomes: Becomes::Ignored("no Redis") },
-    Name {
-        variable: "RAFT_ENABLED",
-        key: "raft.enabled",
-        becomes: Becomes::Setting { name: "cluster.raft", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "RAFT_SELF_ID",
-        key: "raft.selfId",
-        becomes: Becomes::Setting { name: "cluster.nodeId", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "RAFT_PEERS",
-        key: "raft.peers",
-        becomes: Becomes::Setting { name: "cluster.initialCluster", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "RAFT_BIND_ADDR",
-        key: "raft.bindAddr",
-        becomes: Becomes::Setting { name: "cluster.raftAddr", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "RAFT_PEER_HTTP_ADDRS",
-        key: "raft.peerHTTPAddrs",
-        becomes: Becomes::Setting { name: "cluster.peerHttp", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "RAFT_BOOTSTRAP",
-        key: "raft.bootstrap",
-        becomes: Becomes::Setting { name: "cluster.bootstrap", form: Form::Same, changed: None },
-    },
+    Name { variable: "RAFT_ENABLED", key: "raft.enabled", becomes: same("cluster.raft") },
+    Name { variable: "RAFT_SELF_ID", key: "raft.selfId", becomes: same("cluster.nodeId") },
+    Name { variable: "RAFT_PEERS", key: "raft.peers", becomes: same("cluster.initialCluster") },
+    Name { variable: "RAFT_BIND_ADDR", key: "raft.bindAddr", becomes: same("cluster.raftAddr") },
+    Name { variable: "RAFT_PEER_HTTP_ADDRS", key: "raft.peerHTTPAddrs", becomes: same("cluster.peerHttp") },
+    Name { variable: "RAFT_BOOTSTRAP", key: "raft.bootstrap", becomes: same("cluster.bootstrap") },
     Name { variable: "RAFT_ELECTION_MS", key: "raft.electionMS", becomes: Becomes::Election },
     Name { variable: "RAFT_HEARTBEAT_MS", key: "raft.heartbeatMS", becomes: Becomes::Election },
     Name {
@@ -218,26 +196,10 @@ pub(crate) static NAMES: &[Name] = &[
         },
     },
     Name { variable: "", key: "sharding.*", becomes: Becomes::Ignored("no Redis") },
-    Name {
-        variable: "PRODUCER_AUTH_PROVIDER",
-        key: "producerAuthProvider",
-        becomes: Becomes::Setting { name: "auth.producer.provider", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "PRODUCER_AUTH_CONFIG",
-        key: "producerAuthConfig",
-        becomes: Becomes::Setting { name: "auth.producer.config", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "WORKER_AUTH_PROVIDER",
-        key: "workerAuthProvider",
-        becomes: Becomes::Setting { name: "auth.worker.provider", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "WORKER_AUTH_CONFIG",
-        key: "workerAuthConfig",
-        becomes: Becomes::Setting { name: "auth.worker.config", form: Form::Same, changed: None },
-    },
+    Name { variable: "PRODUCER_AUTH_PROVIDER", key: "producerAuthProvider", becomes: same("auth.producer.provider") },
+    Name { variable: "PRODUCER_AUTH_CONFIG", key: "producerAuthConfig", becomes: same("auth.producer.config") },
+    Name { variable: "WORKER_AUTH_PROVIDER", key: "workerAuthProvider", becomes: same("auth.worker.provider") },
+    Name { variable: "WORKER_AUTH_CONFIG", key: "workerAuthConfig", becomes: same("auth.worker.config") },
     Name { variable: "IDENTITY_SERVICE_URL", key: "identityServiceUrl", becomes: Becomes::IdentityService },
     Name { variable: "IDENTITY_JWKS_URL", key: "identityJwksUrl", becomes: Becomes::Issuer("auth.producer.jwks.url") },
     Name { variable: "IDENTITY_ISSUER", key: "identityIssuer", becomes: Becomes::Issuer("auth.producer.jwks.issuer") },
@@ -266,7 +228,7 @@ pub(crate) static NAMES: &[Name] = &[
     Name {
         variable: "ALLOW_PRODUCER_AS_WORKER",
         key: "allowProducerAsWorker",
-        becomes: Becomes::Setting { name: "auth.allowProducerAsWorker", form: Form::Same, changed: None },
+        becomes: same("auth.allowProducerAsWorker"),
     },
     Name {
         variable: "MAX_ATTEMPTS_DEFAULT",
@@ -277,11 +239,7 @@ pub(crate) static NAMES: &[Name] = &[
             changed: Some("it is the number of deliveries"),
         },
     },
-    Name {
-        variable: "BACKOFF_POLICY",
-        key: "backoffPolicy",
-        becomes: Becomes::Setting { name: "queue.backoff.policy", form: Form::Same, changed: None },
-    },
+    Name { variable: "BACKOFF_POLICY", key: "backoffPolicy", becomes: same("queue.backoff.policy") },
     Name {
         variable: "BACKOFF_BASE_SECONDS",
         key: "backoffBaseSeconds",
@@ -330,11 +288,7 @@ pub(crate) static NAMES: &[Name] = &[
             changed: Some("used only if artifacts.mode is directory"),
         },
     },
-    Name {
-        variable: "WEBHOOK_HMAC_SECRET",
-        key: "webhookHmacSecret",
-        becomes: Becomes::Setting { name: "webhook.hmacSecret", form: Form::Same, changed: None },
-    },
+    Name { variable: "WEBHOOK_HMAC_SECRET", key: "webhookHmacSecret", becomes: same("webhook.hmacSecret") },
     Name {
         variable: "SUBSCRIPTION_MIN_INTERVAL_SECONDS",
         key: "subscriptionMinIntervalSeconds",
@@ -364,26 +318,10 @@ pub(crate) static NAMES: &[Name] = &[
         key: "resultWebhookMaxBackoffSeconds",
         becomes: Becomes::Setting { name: "webhook.backoffMax", form: Form::Seconds, changed: None },
     },
-    Name {
-        variable: "TRACING_ENABLED",
-        key: "tracingEnabled",
-        becomes: Becomes::Setting { name: "tracing.enabled", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "TRACING_SERVICE_NAME",
-        key: "tracingServiceName",
-        becomes: Becomes::Setting { name: "tracing.serviceName", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "TRACING_OTLP_ENDPOINT",
-        key: "tracingOtlpEndpoint",
-        becomes: Becomes::Setting { name: "tracing.otlpEndpoint", form: Form::Same, changed: None },
-    },
-    Name {
-        variable: "TRACING_OTLP_INSECURE",
-        key: "tracingOtlpInsecure",
-        becomes: Becomes::Setting { name: "tracing.otlpInsecure", form: Form::Same, changed: None },
-    },
+    Name { variable: "TRACING_ENABLED", key: "tracingEnabled", becomes: same("tracing.enabled") },
+    Name { variable: "TRACING_SERVICE_NAME", key: "tracingServiceName", becomes: same("tracing.serviceName") },
+    Name { variable: "TRACING_OTLP_ENDPOINT", key: "tracingOtlpEndpoint", becomes: same("tracing.otlpEndpoint") },
+    Name { variable: "TRACING_OTLP_INSECURE", key: "tracingOtlpInsecure", becomes: same("tracing.otlpInsecure") },
     Name {
         variable: "TRACING_SAMPLE_RATIO",
         key: "tracingSampleRatio",
@@ -392,6 +330,83 @@ pub(crate) static NAMES: &[Name] = &[
     Name { variable: "OTEL_SERVICE_NAME", key: "", becomes: Becomes::Fallback("tracing.serviceName") },
     Name { variable: "OTEL_EXPORTER_OTLP_ENDPOINT", key: "", becomes: Becomes::Fallback("tracing.otlpEndpoint") },
     Name { variable: "OTEL_EXPORTER_OTLP_INSECURE", key: "", becomes: Becomes::Fallback("tracing.otlpInsecure") },
+    Name { variable: "BIND_ADDR", key: "", becomes: Becomes::Host },
+    Name { variable: "DEV_ALLOW_ROLE_HEADER", key: "", becomes: same("auth.trustRoleHeader") },
+    Name {
+        variable: "CONSOLE_ENABLED",
+        key: "",
+        becomes: Becomes::Setting { name: "ui", form: Form::Switch("full", "off"), changed: None },
+    },
+    Name {
+        variable: "WEBHOOKS_DENY_PRIVATE_NETWORKS",
+        key: "",
+        becomes: Becomes::Setting { name: "webhook.targets", form: Form::Switch("public", "any"), changed: None },
+    },
+    Name {
+        variable: "RATE_LIMIT_PRODUCER_REQUESTS_PER_MINUTE",
+        key: "",
+        becomes: same("rateLimit.producer.requestsPerMinute"),
+    },
+    Name { variable: "RATE_LIMIT_PRODUCER_BURST_SIZE", key: "", becomes: same("rateLimit.producer.burstSize") },
+    Name {
+        variable: "RATE_LIMIT_WORKER_REQUESTS_PER_MINUTE",
+        key: "",
+        becomes: same("rateLimit.worker.requestsPerMinute"),
+    },
+    Name { variable: "RATE_LIMIT_WORKER_BURST_SIZE", key: "", becomes: same("rateLimit.worker.burstSize") },
+    Name {
+        variable: "RATE_LIMIT_ADMIN_REQUESTS_PER_MINUTE",
+        key: "",
+        becomes: same("rateLimit.admin.requestsPerMinute"),
+    },
+    Name { variable: "RATE_LIMIT_ADMIN_BURST_SIZE", key: "", becomes: same("rateLimit.admin.burstSize") },
+    Name {
+        variable: "RATE_LIMIT_WEBHOOK_REQUESTS_PER_MINUTE",
+        key: "",
+        becomes: same("rateLimit.webhook.requestsPerMinute"),
+    },
+    Name { variable: "RATE_LIMIT_WEBHOOK_BURST_SIZE", key: "", becomes: same("rateLimit.webhook.burstSize") },
+    Name {
+        variable: "WEBHOOKS_ALLOWED_SCHEMES",
+        key: "",
+        becomes: Becomes::Only {
+            allowed: &["http,https", "https,http"],
+            why: "both are allowed",
+            refused: "not supported; use webhook.requireTls",
+        },
+    },
+    Name {
+        variable: "WEBHOOKS_ALLOWED_HOSTS",
+        key: "",
+        becomes: Becomes::Only {
+            allowed: &[],
+            why: "",
+            refused: "not supported; name networks in webhook.targets, or use webhook.proxy",
+        },
+    },
+    Name {
+        variable: "TOPIC_CONTROLLER_AUTHORITY_URL",
+        key: "",
+        becomes: Becomes::Only { allowed: &[], why: "", refused: "not supported; use a token with the role admin" },
+    },
+    Name { variable: "TLS_DEFAULT_*", key: "", becomes: CLIENT_TLS },
+    Name { variable: "TLS_HTTP_*", key: "", becomes: CLIENT_TLS },
+    Name { variable: "TLS_WORKER_STREAM_*", key: "", becomes: CLIENT_TLS },
+    Name { variable: "TLS_PRODUCER_STREAM_*", key: "", becomes: CLIENT_TLS },
+    Name {
+        variable: "TLS_RAFT_*",
+        key: "",
+        becomes: Becomes::Only {
+            allowed: &["none", "off", "false"],
+            why: "no encryption is requested",
+            refused: "not supported; use cluster.peerCert, cluster.peerKey and cluster.peerCa",
+        },
+    },
+    Name {
+        variable: "RAFT_ALLOW_INSECURE",
+        key: "",
+        becomes: Becomes::Ignored("the peer port needs a secret or certificates"),
+    },
     Name { variable: "CODEQ_PPROF", key: "", becomes: Becomes::Ignored("no profiler in this version") },
     Name { variable: "RAFT", key: "", becomes: Becomes::Foreign("cluster.raft") },
     Name { variable: "RAFT_NODES", key: "", becomes: Becomes::Foreign("cluster.initialCluster") },
@@ -418,11 +433,12 @@ const HINTS: [(&str, &str); 4] = [
 
 /// The name with this key.
 pub(crate) fn by_key(key: &str) -> Option<&'static Name> {
-    let is_it = |name: &&Name| match name.key.strip_suffix('*') {
-        Some(prefix) => key.starts_with(prefix),
-        None => !name.key.is_empty() && name.key == key,
-    };
-    NAMES.iter().find(is_it)
+    NAMES.iter().find(|name| matches(name.key, key))
+}
+
+/// Whether a variable or a key of the table stands for `given`.
+pub(crate) fn matches(pattern: &str, given: &str) -> bool {
+    pattern.strip_suffix('*').map_or(!pattern.is_empty() && pattern == given, |prefix| given.starts_with(prefix))
 }
 
 /// All translated keys.
@@ -446,6 +462,7 @@ pub(crate) fn names_of(setting: &str) -> Vec<&'static str> {
     let is_one = |name: &&Name| match name.becomes {
         Becomes::Setting { name, .. } | Becomes::Issuer(name) | Becomes::Fallback(name) => name == setting,
         Becomes::IdentityService => ["auth.producer.jwks.url", "auth.producer.jwks.issuer"].contains(&setting),
+        Becomes::Host => setting == "http.addr",
         Becomes::Persistence => ["dataDir", "shards", "storage.durability"].contains(&setting),
         Becomes::Election => ["cluster.electionTimeout", "cluster.heartbeat"].contains(&setting),
         _ => false,
@@ -495,12 +512,15 @@ pub(crate) fn translate(used: &[Used], is_ours: &dyn Fn(&str) -> bool) -> Transl
     let is_set = |setting: &str| is_ours(setting) || used.iter().any(|used| used.name.sets(setting));
     let has_service = used.iter().any(|used| matches!(used.name.becomes, Becomes::IdentityService));
     let has_effect = |setting: &str| is_set(setting) || (has_service && setting == "auth.producer.jwks.url");
+    let has_host = used.iter().any(|used| matches!(used.name.becomes, Becomes::Host));
     let mut election: Vec<(&Used, u64)> = Vec::new();
     for one in used {
         let Used { name, shown, text, .. } = one;
         let text = text.trim();
         match &name.becomes {
+            Becomes::Setting { form: Form::Port, .. } if has_host => {}
             Becomes::Setting { name, form, changed } => out.setting(name, *form, *changed, one),
+            Becomes::Host => out.host(one, used),
             Becomes::Persistence => out.persistence(one),
             Becomes::Issuer(name) => match needless(name, &has_effect) {
                 Some(why) => out.needless.push(format!("{shown} ({why})")),
@@ -584,6 +604,10 @@ impl Translated {
         let Used { shown, text, origin, .. } = used;
         let text = match form {
             Form::Same | Form::Provider => Some(text.clone()),
+            Form::Switch(on, off) => match boolean(text.trim()) {
+                Some(is_on) => Some(if is_on { on } else { off }.into()),
+                None => return self.problems.push(format!("{} is {text:?}: expected true or false", used.place())),
+            },
             Form::Port => match self.positive(used) {
                 Some(port) if port > u64::from(u16::MAX) => {
                     return self.problems.push(format!("{} is {text:?}: expected a port, up to 65535", used.place()));
@@ -612,6 +636,17 @@ impl Translated {
             None => self.mapped.push(format!("{shown} sets {setting}")),
         }
         self.given.push((setting, text, origin.clone()));
+    }
+
+    /// Translates `BIND_ADDR`, and the port among `all`.
+    fn host(&mut self, used: &Used, all: &[Used]) {
+        let ports = all.iter().filter(|one| one.name.variable == "PORT");
+        let port = ports.max_by_key(|one| one.origin.rank()).and_then(|port| self.positive(port)).unwrap_or(8080);
+        let host = used.text.trim();
+        let address =
+            if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        self.mapped.push(format!("{} sets http.addr", used.shown));
+        self.given.push(("http.addr", address, used.origin.clone()));
     }
 
     /// Parses a positive number. Otherwise adds a notice and returns `None`, because codeQ then uses its default.
@@ -739,7 +774,7 @@ mod tests {
                 assert!(setting(one).is_none(), "{one} is a setting of ours");
             }
             if let Becomes::Only { allowed, .. } = name.becomes {
-                assert!(allowed.contains(&"v1") || allowed.iter().all(|word| boolean(word) == Some(false)));
+                assert!(allowed.iter().all(|word| boolean(word) != Some(true)), "a refused feature cannot be on");
             }
         }
     }

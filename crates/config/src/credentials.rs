@@ -26,13 +26,15 @@ pub enum Role {
     Worker,
     /// Administers the tenant and the cluster.
     Admin,
-    /// Is both a producer and a worker.
+    /// Is both a producer and a worker, and can also redrive, cancel and pause.
     Application,
+    /// Reads the metrics.
+    Metrics,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Role; 4] = [Role::Application, Role::Producer, Role::Worker, Role::Admin];
+    pub const ALL: [Role; 5] = [Role::Application, Role::Producer, Role::Worker, Role::Admin, Role::Metrics];
 
     /// The name of the role, which is also the subject of its token.
     pub fn name(self) -> &'static str {
@@ -41,6 +43,7 @@ impl Role {
             Role::Worker => "worker",
             Role::Admin => "admin",
             Role::Application => "application",
+            Role::Metrics => "metrics",
         }
     }
 
@@ -52,7 +55,9 @@ impl Role {
     /// The entry of `token` in the configuration of the `static` provider of `side`, if that accepts it.
     fn entry(self, side: &str, token: &str, tenant: &str) -> Option<Value> {
         let mut entry = match (side, self) {
-            ("producer", Role::Producer | Role::Application) => json!({"raw": {"tenantId": tenant}}),
+            ("producer", Role::Producer) => json!({"raw": {"tenantId": tenant}}),
+            ("producer", Role::Application) => json!({"raw": {"tenantId": tenant, "role": "application"}}),
+            ("producer", Role::Metrics) => json!({"raw": {"clusterRole": "metrics"}}),
             ("producer", Role::Admin) => json!({"raw": {"tenantId": tenant, "role": "admin", "clusterRole": "admin"}}),
             ("worker", Role::Worker | Role::Application) => {
                 json!({"raw": {"tenantId": tenant}, "eventTypes": ["*"], "scopes": scope::OF_WORKERS})
@@ -97,9 +102,11 @@ impl ServerSettings {
         self.variables().map(|(name, value)| format!("{name}={value}\n")).collect()
     }
 
-    /// A Kubernetes Secret whose keys are environment variables. It is also a patch for an existing Secret.
-    pub fn to_secret(&self, name: &str) -> String {
-        let keys: String = self.variables().map(|(name, value)| format!("  {name}: {}\n", json!(value))).collect();
+    /// A Kubernetes Secret whose keys are environment variables. It is also a patch for an existing Secret. Prometheus
+    /// reads its token from the key `METRICS_TOKEN`.
+    pub fn to_secret(&self, name: &str, metrics_token: &str) -> String {
+        let variables = self.variables().chain([("METRICS_TOKEN".into(), metrics_token.into())]);
+        let keys: String = variables.map(|(name, value)| format!("  {name}: {}\n", json!(value))).collect();
         format!("apiVersion: v1\nkind: Secret\nmetadata:\n  name: {}\nstringData:\n{keys}", json!(name))
     }
 

@@ -23,7 +23,7 @@ pub(crate) fn notices(values: &Values) -> Vec<Notice> {
         (&["backup.interval", "backup.keep"], has_backups, "backup.dir"),
         (&["storage.bufferedSyncInterval"], values.text("storage.durability") == "buffered", "storage.durability"),
         (&of_tracing, is_tracing, "tracing.enabled"),
-        (&["metrics.requireToken", "metrics.maxCommands", "metrics.tenantLabel"], has_metrics, "metrics.enabled"),
+        (&["metrics.maxCommands", "metrics.tenantLabel"], has_metrics, "metrics.enabled"),
     ];
     let is_chosen = |name: &str| values.is_given(name) && !values.get(name).as_codeq;
     let mut notices = Vec::new();

@@ -4,52 +4,41 @@ use serde_json::Value as Json;
 
 use crate::kinds::{Kind, Value};
 use crate::notice::Notice;
-use crate::table::{Setting, settings};
+use crate::table::settings;
 use crate::values::{Origin, Values};
 
-/// Warns of each such value. A credential that is only the name of a variable is a weakness: anyone can guess it.
+/// Refuses each secret that is a placeholder, because anyone can guess it, and warns of other such values.
 /// `tagged_names` has the strings of the file with the tag `!ENV`.
-pub(crate) fn notices(values: &Values, tagged_names: &[String]) -> Vec<Notice> {
-    let given = settings().filter(|setting| values.is_given(setting.name));
-    given.flat_map(|setting| of_setting(setting, values, tagged_names)).collect()
-}
-
-fn of_setting(setting: &Setting, values: &Values, tagged_names: &[String]) -> Vec<Notice> {
-    let given = values.get(setting.name);
-    let Some(Value::Text(text) | Value::Secret(text)) = &given.value else { return Vec::new() };
-    let (place, origin) = (format!("{} ({})", setting.name, given.origin), &given.origin);
-    if matches!(setting.kind, Kind::Path) {
-        return Vec::from_iter(
-            of_path(text, origin).map(|doubt| Notice::warning(format!("{place} is {text:?}: {doubt}"))),
-        );
-    }
-    let mut texts = Vec::new();
-    match serde_json::from_str(text) {
-        Ok(json) if matches!(setting.kind, Kind::Json | Kind::SecretJson) => collect("token", &json, &mut texts),
-        _ => texts.push((true, text.trim().to_owned())),
-    }
-    let notice = |(is_credential, text): (bool, String)| {
-        let bare = unquoted(&text).unwrap_or(&text);
-        let is_secret = is_credential && setting.kind.is_secret();
-        if is_secret && matches!(origin, Origin::File(..)) && tagged_names.contains(&text) && is_upper_name(&text) {
-            let told = format!("{place} has the text {text}, because !ENV has no effect; {}", spelling(&text, origin));
-            return Some(Notice::weakness(true, told));
+pub(crate) fn check(values: &Values, tagged_names: &[String], notices: &mut Vec<Notice>, problems: &mut Vec<String>) {
+    for setting in settings().filter(|setting| values.is_given(setting.name)) {
+        let given = values.get(setting.name);
+        let Some(Value::Text(text) | Value::Secret(text)) = &given.value else { continue };
+        let (place, origin) = (format!("{} ({})", setting.name, given.origin), &given.origin);
+        if matches!(setting.kind, Kind::Path) {
+            notices.extend(of_path(text, origin).map(|doubt| Notice::warning(format!("{place} is {text:?}: {doubt}"))));
+            continue;
         }
-        let Some((_, name)) = variable_in(bare).filter(|(reference, _)| *reference == bare) else {
-            // The text can be a real secret, so the warning does not show it.
-            return (is_secret && is_placeholder(bare)).then(|| {
-                Notice::warning(format!(
-                    "{place} has a secret that looks like a variable or a template, but the text itself is the \
-                     secret; {}",
-                    spelling("NAME", origin)
-                ))
-            });
-        };
-        let told = format!("{place} has the text {text}, not the value of that variable; {}", spelling(name, origin));
-        let is_weak = is_secret && text[1..] == *name;
-        Some(if is_weak { Notice::weakness(true, told) } else { Notice::warning(told) })
-    };
-    texts.into_iter().filter_map(notice).collect()
+        let mut texts = Vec::new();
+        match serde_json::from_str(text) {
+            Ok(json) if matches!(setting.kind, Kind::Json | Kind::SecretJson) => collect("token", &json, &mut texts),
+            _ => texts.extend(text.lines().map(|line| (true, line.trim().to_owned()))),
+        }
+        for (is_credential, text) in texts {
+            let bare = unquoted(&text).unwrap_or(&text);
+            let variable = variable_in(bare).filter(|(reference, _)| *reference == bare);
+            let is_tagged = matches!(origin, Origin::File(..)) && tagged_names.contains(&text);
+            if is_credential && setting.kind.is_secret() && (is_tagged || variable.is_some() || is_placeholder(bare)) {
+                // The text can be a real secret, so the message does not show it.
+                let advice = spelling("NAME", origin);
+                problems.push(format!("{place} has a variable or a template in place of a secret; {advice}"));
+            } else if let Some((_, name)) = variable {
+                let advice = spelling(name, origin);
+                notices.push(Notice::warning(format!(
+                    "{place} has the text {text}, not the value of that variable; {advice}"
+                )));
+            }
+        }
+    }
 }
 
 /// Collects the strings in the member `name`, each with whether it is a credential.
@@ -96,10 +85,6 @@ fn variable_in(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-fn is_upper_name(text: &str) -> bool {
-    variable_in(&format!("${text}")).is_some_and(|(_, name)| name == text)
-}
-
 /// Whether the text is a template, or a reference to a variable in any case. A single word after `$` is a usual
 /// password, so that form needs an underscore.
 fn is_placeholder(text: &str) -> bool {
@@ -122,70 +107,52 @@ mod tests {
     use super::*;
     use crate::Inputs;
 
-    /// Returns whether each notice is a weakness.
-    fn weaknesses(variable: &str, value: &str) -> Vec<bool> {
-        let values = Inputs { flags: Vec::new(), environment: vec![(variable.into(), value.into())] }.read().values;
-        notices(&values, &[]).iter().map(|notice| notice.is_weakness).collect()
+    /// Returns the numbers of warnings and of problems.
+    fn findings(inputs: &Inputs) -> (usize, usize) {
+        let (reading, mut notices, mut problems) = (inputs.read(), Vec::new(), Vec::new());
+        check(&reading.values, &reading.tagged_names, &mut notices, &mut problems);
+        assert!(problems.iter().all(|problem| !problem.to_lowercase().contains("vault")), "{problems:?}");
+        (notices.len(), problems.len())
+    }
+
+    fn of_variable(variable: &str, value: &str) -> (usize, usize) {
+        findings(&Inputs { flags: Vec::new(), environment: vec![(variable.into(), value.into())] })
     }
 
     #[test]
-    fn a_credential_that_is_the_name_of_a_variable_is_a_weakness() {
-        let config = "CODEQ_AUTH_PRODUCER_CONFIG";
-        assert_eq!(weaknesses("CODEQ_CLUSTER_SECRET", "$A_LONG_NAME_OF_THE_SECRET_OF_THE_CLUSTER"), [true]);
-        assert_eq!(weaknesses(config, r#"{"tokens": [{"subject": "$USER", "token": "$MY_TOKEN"}]}"#), [false, true]);
-        assert_eq!(weaknesses(config, "$MY_TOKEN"), [true]);
-        for other_spelling in ["${MY_TOKEN}", "$(MY_TOKEN)", "%MY_TOKEN%"] {
-            assert_eq!(weaknesses(config, other_spelling), [false], "{other_spelling}");
+    fn a_placeholder_is_no_secret() {
+        for form in ["$NAME", "{{ NAME }}", "${NAME}", "$(cat NAME)", "%NAME%", "\"$NAME\"", "'${NAME}'"] {
+            for name in ["vault_name_of_the_secret", "VAULT_NAME_OF_THE_SECRET"] {
+                for variable in ["CODEQ_CLUSTER_SECRET", "CODEQ_AUTH_PRODUCER_CONFIG", "CODEQ_WEBHOOK_HMAC_SECRET"] {
+                    assert_eq!(of_variable(variable, &form.replace("NAME", name)), (0, 1), "{variable} {form}");
+                }
+            }
         }
+        let tokens = r#"{"tokens": [{"subject": "$USER", "token": "$VAULT_TOKEN"}]}"#;
+        assert_eq!(of_variable("CODEQ_AUTH_PRODUCER_CONFIG", tokens), (1, 1));
         for password in ["$ecret", "$2B$12$ABC", "$ABc", "PA$SWORD", "100%", "é$"] {
-            assert_eq!(weaknesses(config, password), [false; 0], "{password}");
+            assert_eq!(of_variable("CODEQ_WEBHOOK_HMAC_SECRET", password), (0, 0), "{password}");
         }
     }
 
     #[test]
-    fn a_secret_that_may_be_a_placeholder_gets_a_warning_without_its_text() {
-        for form in ["$NAME", "{{ NAME }}", "${NAME}", "$(cat NAME)", "%NAME%"] {
-            let text = form.replace("NAME", "vault_name_of_the_secret");
-            let environment = vec![("CODEQ_CLUSTER_SECRET".into(), text.as_str().into())];
-            let notices = notices(&Inputs { flags: Vec::new(), environment }.read().values, &[]);
-            let [notice] = &notices[..] else { panic!("{text}") };
-            assert!(notice.is_warning && !notice.is_weakness && !notice.text.contains("vault_name"), "{notice:?}");
-        }
-    }
-
-    #[test]
-    fn a_secret_that_is_a_name_with_the_tag_env_is_a_weakness() {
+    fn a_name_with_the_tag_env_is_no_secret() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("codeq.yaml");
-        for (value, expected) in [("!ENV MY_TOKEN", &[true][..]), ("!secret ABCDEF", &[]), ("MY_TOKEN", &[])] {
+        for (value, problems) in [("!ENV VAULT_TOKEN", 1), ("!secret ABCDEF", 0), ("VAULT_TOKEN", 0)] {
             std::fs::write(&path, format!("auth.producer.config:\n  token: {value}\n")).expect("it is written");
             let flags = vec![("config".into(), path.display().to_string())];
-            let reading = Inputs { flags, environment: Vec::new() }.read();
-            let notices = notices(&reading.values, &reading.tagged_names);
-            assert_eq!(Vec::from_iter(notices.iter().map(|notice| notice.is_weakness)), expected, "{value}");
-        }
-    }
-
-    #[test]
-    fn a_variable_in_quotes_is_named() {
-        for (variable, value) in [
-            ("CODEQ_CLUSTER_SECRET", "\"$A_LONG_NAME_OF_THE_SECRET_OF_THE_CLUSTER\""),
-            ("CODEQ_AUTH_PRODUCER_CONFIG", "'${A_LONG_NAME}'"),
-            ("CODEQ_DATA_DIR", "\"$A_LONG_NAME/data\""),
-        ] {
-            let values = Inputs { flags: Vec::new(), environment: vec![(variable.into(), value.into())] }.read().values;
-            let [notice] = &notices(&values, &[])[..] else { panic!("{value}") };
-            assert!(!notice.is_weakness && notice.text.contains("only a shell expands it"), "{notice:?}");
+            assert_eq!(findings(&Inputs { flags, environment: Vec::new() }), (0, problems), "{value}");
         }
     }
 
     #[test]
     fn a_path_that_only_a_shell_understands_is_named() {
-        for path in ["~", "~/codeq", "$HOME/x", "/srv/${NAME}/x", "\"/srv/codeq\"", "'/srv'"] {
-            assert_eq!(weaknesses("CODEQ_DATA_DIR", path), [false], "{path}");
+        for path in ["~", "~/codeq", "$HOME/x", "/srv/${NAME}/x", "\"/srv/codeq\"", "'/srv'", "\"$NAME/data\""] {
+            assert_eq!(of_variable("CODEQ_DATA_DIR", path), (1, 0), "{path}");
         }
         for path in ["/srv/a~b", "~backup", "./5$", "/srv/100%/x", "'"] {
-            assert_eq!(weaknesses("CODEQ_DATA_DIR", path), [false; 0], "{path}");
+            assert_eq!(of_variable("CODEQ_DATA_DIR", path), (0, 0), "{path}");
         }
     }
 }

@@ -14,12 +14,12 @@ impl fmt::Display for Refused {
 
 impl std::error::Error for Refused {}
 
-/// A notice for the operator that does not prevent the start.
+/// A notice for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// Whether this is a warning.
     pub is_warning: bool,
-    /// Whether `auth.strict` turns this into an error.
+    /// Whether this prevents the start, except in a demonstration.
     pub is_weakness: bool,
     /// Text in one line.
     pub text: String,
@@ -34,8 +34,8 @@ impl Notice {
         Notice { is_warning: true, is_weakness: false, text: text.into() }
     }
 
-    /// A weakness of credentials.
-    pub(crate) fn weakness(is_warning: bool, text: impl Into<String>) -> Notice {
-        Notice { is_warning, is_weakness: true, text: text.into() }
+    /// A way in for strangers.
+    pub(crate) fn weakness(text: impl Into<String>) -> Notice {
+        Notice { is_warning: false, is_weakness: true, text: text.into() }
     }
 }

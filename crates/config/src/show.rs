@@ -127,11 +127,9 @@ pub fn reference() -> String {
          sign. Nothing else is\n\
          expanded: `$NAME`, `~` and the quotes of an environment file stay in the value, and the text after a YAML \
          tag is the value.\n\
-         The server warns of tags, and of such paths. It also warns of a secret that is only a reference, such as \
-         `$NAME`, `$lower_case`,\n\
-         `$(NAME)`, `%NAME%`, `{{ name }}`, or `${NAME}` outside the file. A single word in lower case after `$` \
-         passes for a password.\n\
-         `auth.strict` refuses only two of these secrets: `$NAME` and `!ENV NAME`, with a name in upper case.\n\n\
+         The server warns of tags, and of such paths. It refuses a secret that is only a reference, such as `$NAME`, \
+         `$(NAME)`, `%NAME%`,\n\
+         `{{ name }}`, `!ENV NAME`, or `${NAME}` outside the file.\n\n\
          `codeq config show --origin` prints all values with their origins, `codeq config template` prints a file with \
          all\n\
          settings, and `codeq config check` validates the settings.\n\n\

@@ -134,13 +134,14 @@ impl Inputs {
             }
         }
         for name in codeq::NAMES {
-            if let Some(text) = self.variable(name.variable) {
+            for (shown, _) in self.environment.iter().filter(|(given, _)| codeq::matches(name.variable, given)) {
+                let Some(text) = self.variable(shown) else { continue };
                 let origin = if name.is_codeq() {
                     Origin::Codeq(name.variable)
                 } else {
                     Origin::Environment(name.variable.into())
                 };
-                gathered.codeq.push(Used { name, shown: name.variable.into(), text, origin });
+                gathered.codeq.push(Used { name, shown: shown.clone(), text, origin });
             }
         }
         let is_ours = |name: &str| {
@@ -368,13 +369,13 @@ fn nearest(name: &str, known: impl Iterator<Item = String>) -> Option<String> {
     (likeness > 0.8).then_some(nearest)
 }
 
-/// Warns if all users of this machine can read a file with a secret. Group access is accepted, because services and
-/// containers often rely on it.
+/// Returns a weakness if all users of this machine can read a file with a secret. Group access is accepted, because
+/// services and containers often rely on it.
 pub(crate) fn read_by_others(path: &Path) -> Option<Notice> {
     use std::os::unix::fs::PermissionsExt;
     let may = std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0);
     let shown = path.display();
     may.then(|| {
-        Notice::weakness(true, format!("{shown} contains a secret and is readable by all users; run chmod o-r {shown}"))
+        Notice::weakness(format!("{shown} contains a secret and is readable by all users; run chmod o-r {shown}"))
     })
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use auth::{AuthSettings, Issuer};
 
-use crate::notice::Notice;
 use crate::settings::sso::parameters;
 use crate::settings::{ClientSecret, SsoSettings, SsoToken};
 use crate::values::Values;
@@ -12,8 +11,8 @@ use crate::values::Values;
 const ISSUER: &str = "sso.issuer";
 const CLIENT_ID: &str = "sso.clientId";
 
-/// Adds the problems and the weaknesses of single sign-on, if it is configured.
-pub(crate) fn check(values: &Values, auth: &AuthSettings, notices: &mut Vec<Notice>, problems: &mut Vec<String>) {
+/// Adds the problems of single sign-on, if it is configured.
+pub(crate) fn check(values: &Values, auth: &AuthSettings, problems: &mut Vec<String>) {
     if values.maybe_text(ISSUER).is_none() {
         return;
     }
@@ -23,11 +22,10 @@ pub(crate) fn check(values: &Values, auth: &AuthSettings, notices: &mut Vec<Noti
         problems.push(format!("{told} requires exactly this issuer in auth.issuers, to verify its tokens"));
     }
     if values.text("ui") != "off" && issuers.iter().any(|issuer| !issuer.has_rules()) {
-        let text = format!(
-            "{told} has no rules in auth.issuers, so every account of the provider can sign in, read payloads and \
-             change tasks; add rules"
-        );
-        notices.push(Notice::weakness(true, text));
+        problems.push(format!(
+            "{told} has no rules, so every account of the provider could sign in, read payloads and change tasks; add \
+             rules"
+        ));
     }
     let lacks_client = values.maybe_text(CLIENT_ID).is_none();
     values.refuse_if(lacks_client, &[CLIENT_ID], problems, || format!("{told} requires {CLIENT_ID}"));

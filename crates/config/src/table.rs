@@ -317,16 +317,17 @@ use Kind::{
 pub static SECTIONS: &[Section] = sections! {
     "Process, logs and metrics" {
         Node "config": Path, Absent, "Configuration file: .yaml, .yml, .toml or .json";
-        Node "env": Text(&ENV), Is("dev"), "Name of this deployment. Any value except dev requires credentials";
+        Node "env": Text(&ENV), Is("dev"),
+            "Name of this deployment. Any value except dev requires credentials. If it is set to dev, weak credentials \
+             and an open peer port are allowed";
         Node "dataDir": Path, Is("./data"), "Data directory of this node. Only one process can use it at a time";
         Live "log.level": Levels, Is("info"),
             "Log level. If no log setting is given, a terminal shows a summary, warnings and errors instead of the log";
         Live "log.raftLevel" as "raft-log-level": Choice(&LEVEL), Computed("value of log.level"), "Log level of Raft";
         Node "log.format": Choice(&LOG_FORMAT), Computed("text on a terminal, otherwise json"), "Log format";
         Node "metrics.enabled": Bool, Is("true"), "Serve /metrics";
-        Node "metrics.requireToken": Bool, Is("false"),
-            "Require a token for /metrics. Any valid token is accepted. Without a cluster role such as metrics, it \
-             sees only the queues of its tenant";
+        Node "metrics.requireToken": Bool, Is("true"),
+            "Must be true: on a server with credentials, /metrics needs a token with a cluster role such as metrics";
         Node "readOnly": Bool, Is("false"), "Refuse cluster operations at this node. Task requests still work";
         Node "metrics.maxCommands": Int(10, 100_000), Is("1000"),
             "Maximum number of queue names in the metric label command. Further queues are counted as other";
@@ -439,9 +440,8 @@ pub static SECTIONS: &[Section] = sections! {
              without an answer";
         Node "grpc.drainGrace": Duration(0, 5 * MINUTE), Is("3s"),
             "Time at shutdown in which workers can report the tasks that they have. At most drainTimeout";
-        Node "grpc.enforceTokenExpiry": Bool, Computed("value of auth.strict"),
-            "End a stream when its token has expired or is no longer accepted. Otherwise a token is checked only when \
-             a stream begins";
+        Node "grpc.enforceTokenExpiry": Bool, Is("true"),
+            "Must be true: a stream ends when its token has expired or is no longer accepted";
         Node "grpc.releaseOnDisconnect": Choice(&RELEASE), Is("unsent"),
             "Leases that end with the stream of their worker: unsent (tasks that the worker has not received), all or \
              none. The other tasks are delivered again when their leases expire";
@@ -451,14 +451,13 @@ pub static SECTIONS: &[Section] = sections! {
             "Authentication mode. auto: no token needed on loopback if no credentials are configured; configured: \
              always require a token; open: never require one";
         Node "insecure": Bool, Is("false"),
-            "Serve requests without a token, as auth.mode = open does. Ignored if credentials are configured. For \
-             demonstrations only";
+            "For demonstrations: allow weak credentials and an open peer port. Without credentials, serve requests \
+             without a token, as auth.mode = open does";
         Node "auth.strict": Bool, Is("false"),
-            "Refuse to start with weak tokens, with key sets that are sent without encryption, with single sign-on \
-             without rules, and with secrets in files that all users can read. Otherwise these cause warnings";
+            "Refuse weak credentials and an open peer port also in a demonstration, and webhooks without https";
         Node "auth.issuers": Json, Absent,
-            "Issuers whose tokens producers, workers and people can use: the URL of one, or a list of URLs or of \
-             objects with issuer, audience and rules";
+            "Issuers whose tokens producers, workers and people can use: a list of objects with issuer, audience and \
+             rules";
         Node "auth.producer.provider": Choice(&PROVIDER), Absent, "Authentication provider for producers";
         Node "auth.producer.config": SecretJson, Absent, "the configuration of auth.producer.provider";
         Node "auth.producer.jwks.url": Text(&KEY_SET), Absent,
@@ -478,9 +477,11 @@ pub static SECTIONS: &[Section] = sections! {
             "File of cluster tokens: a role, a name and the SHA-256 of a token on each line. Reloaded when it changes";
         Node "auth.wideReads": Bool, Computed("true if http.dialect is codeq and auth.strict is not set"),
             "Let the token of a worker read tasks, batches, schedules and queues outside its own queues, by id or name";
+        Node "auth.trustRoleHeader": Bool, Computed("true if http.dialect is codeq and env is set to dev"),
+            "Let the header X-Role: ADMIN make a producer an administrator of its tenant, as codeQ does in development";
         Node "auth.allowProducerAsWorker": Bool, Is("false"), "Accept producer tokens on worker routes, for all queues";
         Node "auth.defaultTenant": Text(&TENANT), Computed("subject of the token"),
-            "Tenant of tokens without a tenant claim";
+            "Tenant of tokens without a tenant claim. Without it, such a token of an issuer is refused";
     }
     "Storage and cluster" {
         Fixed "storage.provider" as "storage": Choice(&STORAGE), Is("sqlite"),
@@ -620,8 +621,8 @@ pub static SECTIONS: &[Section] = sections! {
             "Time for which completed tasks are kept";
         Cluster "queue.retention.failed": Duration(MINUTE, 3650 * DAY), Is("7d"),
             "Time for which failed and cancelled tasks are kept";
-        Cluster "queue.retention.deadLettered": Duration(MINUTE, 3650 * DAY), Is("7d"),
-            "Time for which dead letters are kept";
+        Cluster "queue.retention.deadLettered": Duration(MINUTE, 3650 * DAY), Absent,
+            "Time for which dead letters are kept. Without it, they stay until they are redriven or purged";
     }
     "Limits" {
         Node "memory.budget": Size(0, 64 * TIB), Computed("smallest of the limits of the control group and the \
@@ -691,7 +692,7 @@ pub static SECTIONS: &[Section] = sections! {
              secret later";
         Live "webhook.tenantKeys": Secret(0), Absent,
             "Keys from which the secret of each tenant is derived, one on each line, the current one first. No \
-             receiver may know them";
+             receiver may know them. Without any secret, the cluster generates one";
         Live "webhook.tenantSecrets": Secret(0), Absent,
             "Lines with a tenant and a secret, the current one first. They replace the derived secrets of that tenant";
         Live "webhook.targets": Text(&TARGETS), Is("public"),

@@ -14,6 +14,9 @@ const PREVIOUS: &str = "webhook.previousSecrets";
 const TENANT_KEYS: &str = "webhook.tenantKeys";
 const TENANT_SECRETS: &str = "webhook.tenantSecrets";
 
+/// A shorter shared secret can be guessed from one signed call.
+const SHARED_BYTES_MIN: usize = 16;
+
 /// Gives the settings of retries codeQ's defaults if one of them is set under codeQ's name.
 pub(crate) fn fit_defaults(values: &mut Values) {
     let names = ["webhook.maxAttempts", "webhook.backoffBase", "webhook.backoffMax"];
@@ -46,6 +49,12 @@ pub(crate) fn check(values: &Values, notices: &mut Vec<Notice>, problems: &mut V
     for (number, _) in lines(values, PREVIOUS).enumerate().filter(|(_, line)| line.contains(char::is_whitespace)) {
         let what = format!("has several words; use a line for each secret, or {PREFIX} and the Base64 of a phrase");
         refuse(PREVIOUS, number, &what);
+    }
+    if shared.iter().any(|secret| secret.text().len() < SHARED_BYTES_MIN) {
+        notices.push(Notice::weakness(format!(
+            "webhook.hmacSecret or a line of {PREVIOUS} has fewer than {SHARED_BYTES_MIN} bytes, so calls can be \
+             forged; use {PREFIX} and the Base64 of 32 random bytes"
+        )));
     }
     if lines(values, "webhook.hmacSecret").count() > 1 {
         let text = format!("all lines of webhook.hmacSecret form one secret; put earlier secrets into {PREVIOUS}");

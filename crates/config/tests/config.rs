@@ -222,7 +222,7 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
         "auth.producer.config" => (config, vec![("auth-producer-provider", "static".into())]),
         "auth.worker.provider" => ("static".into(), vec![("auth-worker-config-file", config)]),
         "auth.worker.config" => (config, vec![("auth-worker-provider", "static".into())]),
-        "auth.issuers" => ("https://id".into(), Vec::new()),
+        "auth.issuers" => (ISSUER.into(), Vec::new()),
         "auth.tokensFile" => (file.replace(".json", ".tokens"), Vec::new()),
         "auth.defaultTenant" => ("acme".into(), issuer("")),
         "auth.adminIsOperator" => ("true".into(), issuer("")),
@@ -247,8 +247,7 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
         "cluster.joinToken" => {
             let token = format!("{file}.token");
             let text = format!("codeq_join_{:016x}_{}", 1, "7".repeat(64));
-            std::fs::write(&token, text).expect("it can be written");
-            (token, three())
+            (write_private(token, &text), three())
         }
         "cluster.replica" => ("true".into(), three()),
         "cluster.bootstrapExpect" => ("3".into(), vec![("raft-addr", "127.0.0.1:7001".into())]),
@@ -272,14 +271,11 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
         "http.trustedProxies" => ("10.0.0.0/8".into(), Vec::new()),
         "webhook.hmacSecret" | "webhook.tenantKeys" => (config, Vec::new()),
         "webhook.previousSecrets" => {
-            let path = file.replace(".json", ".previous");
-            std::fs::write(&path, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("it can be written");
-            (path, Vec::new())
+            (write_private(file.replace(".json", ".previous"), "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"), Vec::new())
         }
         "webhook.tenantSecrets" => {
             let path = file.replace(".json", ".secrets");
-            std::fs::write(&path, "acme whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("it can be written");
-            (path, Vec::new())
+            (write_private(path, "acme whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"), Vec::new())
         }
         "webhook.targets" => ("any".into(), Vec::new()),
         "webhook.proxy" => ("http://proxy:3128".into(), Vec::new()),
@@ -379,8 +375,10 @@ fn issuer(but: &str) -> Vec<(&'static str, String)> {
 /// The flags of single sign-on, without one setting.
 fn sso_flags(but: &str) -> Vec<(&'static str, String)> {
     let own = [("sso.issuer", "https://id"), ("sso.clientId", "tasks")].into_iter().filter(|(name, _)| *name != but);
-    own.map(|(name, value)| (flag_of(name), value.to_owned())).chain(issuer("")).collect()
+    own.chain([("auth.issuers", ISSUER)]).map(|(name, value)| (flag_of(name), value.to_owned())).collect()
 }
+
+const ISSUER: &str = r#"{"issuer": "https://id", "rules": [{"role": "viewer"}]}"#;
 
 const FOR_A_DAY: Validity = Validity { from: 0, to: 1 };
 
@@ -388,19 +386,17 @@ const FOR_A_DAY: Validity = Validity { from: 0, to: 1 };
 #[test]
 fn every_setting_reaches_the_server() {
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let file = folder.path().join("config.json");
-    std::fs::write(&file, r#"{"token": "a-long-enough-token", "raw": {"tenantId": "acme"}}"#)
-        .expect("it can be written");
-    let tokens = format!("operator alice {}", "5e".repeat(32));
-    std::fs::write(file.with_extension("tokens"), tokens).expect("it can be written");
+    let file = write(&folder, "config.json", r#"{"token": "a-long-enough-token", "raw": {"tenantId": "acme"}}"#);
+    write(&folder, "config.tokens", &format!("operator alice {}", "5e".repeat(32)));
     let pem = Authority::new("an authority", FOR_A_DAY).and_then(|authority| {
         let member = authority.issue(&["node-a"], Usage::Member, FOR_A_DAY)?;
         Ok(member.certificate + &member.key + &authority.own().certificate)
     });
-    std::fs::write(file.with_extension("pem"), pem.expect("certificates can be issued")).expect("it can be written");
-    std::fs::write(file.with_file_name("headers"), "x-key=1").expect("it can be written");
-    let file = file.display().to_string();
-    for setting in settings().filter(|setting| !["config", "defaults"].contains(&setting.name)) {
+    write(&folder, "config.pem", &pem.expect("certificates can be issued"));
+    write(&folder, "headers", "x-key=1");
+    // The files of 0.6 can have the last three, with the only values that remain.
+    let others = ["config", "defaults", "metrics.requireToken", "grpc.enforceTokenExpiry"];
+    for setting in settings().filter(|setting| !others.contains(&setting.name)) {
         let (value, others) = another(setting, &file);
         let others: Vec<(String, String)> = others.into_iter().map(|(flag, value)| (flag.to_owned(), value)).collect();
         // Some settings are refused without their other half, such as a provider without its configuration.
@@ -449,9 +445,13 @@ fn every_setting_is_read_from_everywhere() {
 }
 
 fn write(folder: &tempfile::TempDir, name: &str, text: &str) -> String {
-    let path = folder.path().join(name);
+    write_private(folder.path().join(name).display().to_string(), text)
+}
+
+fn write_private(path: String, text: &str) -> String {
     std::fs::write(&path, text).expect("it can be written");
-    path.display().to_string()
+    std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).expect("the file is ours");
+    path
 }
 
 /// Goal: the configuration template changes no setting. With all its settings uncommented, it sets the defaults.

@@ -72,8 +72,7 @@ impl Opening {
         let principal = principal.map_err(|problem| refused(action, problem))?;
         let client = Client::of(&token_of(proof.authorization.as_deref()).unwrap_or_default());
         let shared = &self.grpc.shared;
-        let is_enforced = shared.settings.grpc.enforce_token_expiry;
-        let expiry = is_enforced.then(|| Box::pin(expiry(self.grpc.clone(), action, proof, principal.clone())) as _);
+        let expiry = Box::pin(expiry(self.grpc.clone(), action, proof, principal.clone()));
         let (drain, grace) = (Box::pin(shared.state.lifecycle.drained()), shared.settings.grpc.drain_grace);
         Ok(Identity { principal, client, end: End { expiry, drain, is_draining: false, grace } })
     }
@@ -90,7 +89,7 @@ pub(super) struct Identity {
 /// Ends a stream whose client continues it: when its token is no longer valid, and when the server stops.
 pub(super) struct End {
     /// Completes when the token is no longer valid.
-    expiry: Option<Pin<Box<dyn Future<Output = Status> + Send>>>,
+    expiry: Pin<Box<dyn Future<Output = Status> + Send>>,
     /// Completes when the server begins to stop, and a second time when the stream must end.
     drain: Pin<Box<dyn Future<Output = ()> + Send>>,
     pub(super) is_draining: bool,
@@ -101,9 +100,7 @@ pub(super) struct End {
 impl End {
     /// Ready with a number: the server stops, and the drain has begun. Ready with a status: the stream ends.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<u32, Status>> {
-        if let Some(expiry) = &mut self.expiry
-            && let Poll::Ready(status) = expiry.as_mut().poll(context)
-        {
+        if let Poll::Ready(status) = self.expiry.as_mut().poll(context) {
             return Poll::Ready(Err(status));
         }
         ready!(self.drain.as_mut().poll(context));

@@ -30,10 +30,7 @@ pub(super) async fn admit(
     let state = &*ctx.state;
     let settings = &state.settings;
     let changes = !matches!(head.method, Method::GET | Method::HEAD);
-    let action = match matched.route.action {
-        Action::Metrics if !settings.metrics_need_token => Action::Open,
-        action => action_with_role(action, &head.headers, settings.http.trusts_role_header),
-    };
+    let action = action_with_role(matched.route.action, &head.headers, settings.http.trusts_role_header);
     let is_sign_in = head.uri.path().starts_with("/ui/");
     if changes && settings.dashboard.mode == DashboardMode::ReadOnly && !is_sign_in && is_from_dashboard(&head.headers)
     {

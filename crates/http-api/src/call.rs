@@ -90,6 +90,17 @@ impl Call {
         self.json()
     }
 
+    /// Rejects `null` in one of the fields `names`, whose absence would make the request change more.
+    pub(crate) fn refuse_nulls(&self, names: &[&str]) -> ApiResult<()> {
+        let fields: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(&self.body).unwrap_or_default();
+        let is_null =
+            |name: &str| fields.iter().any(|(given, value)| given.eq_ignore_ascii_case(name) && value.is_null());
+        names.iter().find(|name| is_null(name)).map_or(Ok(()), |name| {
+            let detail = format!("{name} is null; give it a value, or leave it out");
+            Err(Box::new(Problem::new(Code::InvalidField, detail).field(*name)))
+        })
+    }
+
     /// Rejects a body that has any field.
     pub(crate) fn no_body(&self) -> ApiResult<()> {
         no_unknown_field(self.json::<NoBody<'_>>()?.unknown.as_deref())

@@ -15,7 +15,7 @@ use crate::route::{Route, ready};
 use crate::state::HttpState;
 
 /// The kinds of requests that an explanation lists.
-const ACTIONS: [(&str, Action); 13] = [
+const ACTIONS: [(&str, Action); 14] = [
     ("read tasks and queues", Action::ReadTask),
     ("create tasks", Action::Create),
     ("claim tasks", Action::Claim),
@@ -25,6 +25,7 @@ const ACTIONS: [(&str, Action); 13] = [
     ("submit results", Action::Complete),
     ("subscribe to queues", Action::Subscribe),
     ("read policies and operations", Action::Inspect),
+    ("redrive, cancel and pause", Action::Control),
     ("administer the tenant", Action::Administer),
     ("view the cluster", Action::ViewCluster),
     ("operate the cluster", Action::Operate),

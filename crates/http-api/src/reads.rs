@@ -146,6 +146,22 @@ pub(crate) fn next_page(call: &Call, cursor: Option<&str>) -> Option<String> {
     Some(format!("{}?{}", call.head.uri.path(), pairs.join("&")))
 }
 
+/// Returns the version that the object of a change must have.
+pub(crate) fn expected_version(call: &Call) -> ApiResult<Option<u64>> {
+    call.header("if-match").map(read_version).transpose()
+}
+
+/// Reads the version in `If-Match`. 0 means that the object must not exist.
+fn read_version(text: &str) -> ApiResult<u64> {
+    let text = text.trim();
+    let digits = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
+    let number = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
+    number.ok_or_else(|| {
+        let detail = "the header If-Match must be the version that you have read, or 0 if the object must not exist";
+        Box::new(Problem::new(Code::InvalidField, detail).field("If-Match"))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -167,6 +183,14 @@ mod tests {
         assert_eq!(parse_duration("1m"), Some(Millis(60_000)));
         for bad in ["", "2", "s", "-1s", "1.5s", "99999999999999999999s", "2 s"] {
             assert_eq!(parse_duration(bad), None, "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn versions_are_numbers_with_or_without_quotes() {
+        assert_eq!((read_version("3"), read_version(" \"12\" ")), (Ok(3), Ok(12)));
+        for bad in ["", "*", "W/\"3\"", "-1", "+1", "99999999999999999999"] {
+            assert!(read_version(bad).is_err(), "{bad}");
         }
     }
 }

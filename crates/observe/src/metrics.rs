@@ -252,35 +252,6 @@ impl Observer for Metrics {
     }
 }
 
-/// Removes the samples of a written `page` that name another tenant, or a queue that `tenant` does not have.
-pub fn of_tenant(page: &str, tenant: &str, queues: &[QueueStats]) -> String {
-    let own = queues.iter().filter(|queue| *queue.tenant == *tenant);
-    let own: BTreeSet<Cow<'_, str>> = own.map(|queue| escaped(&queue.command)).collect();
-    let is_shown = |line: &&str| {
-        label(line, "tenant").is_none_or(|named| named == tenant)
-            && label(line, "command").is_none_or(|named| own.contains(named))
-    };
-    page.split_inclusive('\n').filter(is_shown).collect()
-}
-
-/// The value of a label in a written sample, with its escapes.
-fn label<'a>(line: &'a str, wanted: &str) -> Option<&'a str> {
-    let (_, mut rest) = line.split_once('{').filter(|_| !line.starts_with('#'))?;
-    loop {
-        let (name, value) = rest.split_once("=\"")?;
-        let mut is_escaped = false;
-        let end = value.bytes().position(|byte| {
-            let is_end = byte == b'"' && !is_escaped;
-            is_escaped = byte == b'\\' && !is_escaped;
-            is_end
-        })?;
-        if name == wanted {
-            return Some(&value[..end]);
-        }
-        rest = value[end + 1..].strip_prefix(',')?;
-    }
-}
-
 /// Writes the remaining validity of the certificates, in seconds, by port.
 pub fn render_certificates(out: &mut String, certificates: &[(&str, i64)]) {
     if certificates.is_empty() {
@@ -613,16 +584,6 @@ mod tests {
             ] {
                 assert_eq!(samples.contains(&sample), is_there, "{sample} in {page}");
             }
-        }
-    }
-
-    #[test]
-    fn labels_are_found_whatever_a_queue_is_named() {
-        for command in ["mail", "a\",tenant=\"b", "x,tenant=", "back\\"] {
-            let mut sample = String::new();
-            line(&mut sample, &families::QUEUE_DEPTH, &[command, "ready", "acme"], 1.0);
-            let found = ["command", "tenant", "le"].map(|name| label(&sample, name));
-            assert_eq!(found, [Some(&*escaped(command)), Some("acme"), None], "{sample}");
         }
     }
 

@@ -272,6 +272,10 @@ impl QueueMachine {
                 schedules.begin_entry(previous, &mut store.context());
                 Ok(Outcome::Done)
             }
+            Op::OfferSigningKey(key) => {
+                store.offer_signing_key(*key);
+                Ok(Outcome::Done)
+            }
             Op::DoubtTime(by) => {
                 store.doubt_time(*by);
                 Ok(Outcome::Done)

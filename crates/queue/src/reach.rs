@@ -114,7 +114,11 @@ impl References<'_> {
                 | CallbackOp::Remove(_),
             )
             | Op::Schedule(
-                ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_) | ScheduleOp::Pause { .. } | ScheduleOp::Remove(_),
+                ScheduleOp::Set(_)
+                | ScheduleOp::SetAmongMany(_)
+                | ScheduleOp::Replace { .. }
+                | ScheduleOp::Pause { .. }
+                | ScheduleOp::Remove(_),
             )
             | Op::Outbox(OutboxOp::Confirm { .. })
             | Op::BulkStart(_)
@@ -134,6 +138,7 @@ impl References<'_> {
             | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)
+            | Op::OfferSigningKey(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime
             | Op::PutValue(_)

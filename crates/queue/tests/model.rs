@@ -780,6 +780,7 @@ impl World {
                 let Some(id) = self.some_task(*task) else { return Ok(()) };
                 let tenant = self.tenant(id);
                 let edit = Edit {
+                    version: None,
                     tenant: &tenant,
                     task: id.key,
                     priority: *priority,
@@ -1110,6 +1111,7 @@ impl World {
         let Some(&(batch, part)) = parts.get(usize::from(which) % parts.len().max(1)) else { return Ok(()) };
         let task = part.task.filter(|id| id.shard == INFO.shard).and_then(|id| self.shard.task(id));
         let op = match (how, task) {
+            (1..3, None) => BatchOp::CancelWaiting { tenant: &batch.tenant, id: batch.id, number: part.number },
             (0, _) => BatchOp::Skip { tenant: &batch.tenant, id: batch.id, number: part.number },
             (_, Some(task)) if task.ended_at.is_none() => return self.serve(&task, how < 4, joined),
             (1..5, Some(task)) => return self.redrive(&task, false, Millis(0), None, joined),

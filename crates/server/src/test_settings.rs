@@ -4,7 +4,9 @@ use config::Inputs;
 use config::table::{by_flag, setting};
 
 /// The settings that differ from those of `codeq serve`.
-const DEFAULTS: [(&str, &str); 5] = [
+const DEFAULTS: [(&str, &str); 6] = [
+    // The tokens of a test need no protection.
+    ("env", "dev"),
     ("storage.provider", "memory"),
     ("http.addr", "127.0.0.1:0"),
     ("http.threads", "1"),

@@ -21,6 +21,12 @@ pub enum LegacyErrorText {
     Tasks,
 }
 
+/// The error for an edit whose version is not the current one.
+pub(crate) fn outdated(what: &str) -> Box<Problem> {
+    let detail = format!("{what} since you read it; read it again, then repeat the change");
+    Box::new(Problem::new(Code::VersionMismatch, detail).field("If-Match"))
+}
+
 /// The problem for a task id that the tenant does not have.
 pub fn task_not_found(words: LegacyErrorText) -> Box<Problem> {
     let error = match words {

@@ -124,11 +124,11 @@ impl FilterBuilder {
         once(&mut self.filter.has_turn, name, value.parse().map_err(|_| bad(name, value, "true or false"))?)
     }
 
-    /// Limits the filter to the queues of the caller. A condition on payloads would reveal them by its matches, so it
-    /// applies only to the queues whose payloads the caller reads.
+    /// Limits the filter to the queues of the caller. A condition on payloads or errors would reveal them by its
+    /// matches, so it applies only to the queues whose payloads the caller reads.
     pub(crate) fn visible_to(mut self, caller: Caller<'_>) -> ApiResult<FilterBuilder> {
         self.commands = caller.narrow(self.commands);
-        if !self.filter.payload.is_empty() {
+        if !self.filter.payload.is_empty() || self.filter.error_part.is_some() {
             caller.principal.check(Action::ReadPayloads)?;
             self.commands = caller.principal.narrow(Action::ReadPayloads, self.commands);
         }

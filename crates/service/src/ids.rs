@@ -2,9 +2,9 @@
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 
-/// Returns the bytes of a new id.
-pub(crate) fn random() -> [u8; 16] {
-    let mut id = [0; 16];
+/// Returns the bytes of a new id or key.
+pub(crate) fn random<const BYTES: usize>() -> [u8; BYTES] {
+    let mut id = [0; BYTES];
     getrandom::fill(&mut id).expect("the operating system has random numbers");
     id
 }

@@ -446,6 +446,11 @@ pub fn adopt() -> Proposal<'static, ()> {
     Proposal::new(Op::Adopt(Edition::NEWEST), done)
 }
 
+/// Gives a shard the key of webhooks, unless it has one.
+pub(crate) fn offer_signing_key(key: [u8; 32]) -> Proposal<'static, ()> {
+    Proposal::new(Op::OfferSigningKey(key), done)
+}
+
 /// Lets the replicas of a shard keep a backlog on disk.
 pub fn allow_paging() -> Proposal<'static, ()> {
     Proposal::new(Op::AllowPaging { head: queue::PAGING_HEAD }, done)

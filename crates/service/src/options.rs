@@ -125,7 +125,8 @@ impl<'a> RequestedOptions<'a> {
                 Some(mode)
             }
         };
-        let session_key = idempotency_mode.and_then(|_| SessionKey::parse(self.session_key)).map(Box::new);
+        let has_effect = |session: &SessionKey| idempotency_mode.is_some() || (session.is_import() && key.is_some());
+        let session_key = SessionKey::parse(self.session_key).filter(has_effect).map(Box::new);
         if session_key.is_none() && !self.session_key.is_empty() {
             let rule =
                 "sessionKey has no effect: it needs an idempotencyMode, and the form of a producer session's key";

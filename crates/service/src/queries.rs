@@ -236,14 +236,6 @@ pub fn held_task(batch: BatchId, number: u32) -> Question<Option<Arc<[u8]>>> {
     })
 }
 
-/// Counts the tasks of batches that wait for room in these queues, or in all of the tenant if there are none.
-pub fn held_count(tenant: Arc<str>, commands: Vec<Arc<str>>) -> Question<u64> {
-    Question::new(Query::HeldCount { tenant, commands }, |answer| match answer {
-        Answer::HeldCount(count) => Some(count),
-        _ => None,
-    })
-}
-
 /// Reads where the tasks of a batch's descendants wait for room.
 pub fn held_below(id: BatchId) -> Question<Vec<Hold>> {
     Question::new(Query::HeldBelow(id), |answer| match answer {
@@ -352,6 +344,14 @@ pub fn differs(operation: Arc<[u8]>) -> Question<Result<bool, Rejection>> {
 pub fn overdue() -> Question<bool> {
     Question::new(Query::Overdue, |answer| match answer {
         Answer::Overdue(answer) => Some(answer),
+        _ => None,
+    })
+}
+
+/// Reads the generated key of webhooks.
+pub(crate) fn signing_key() -> Question<Option<[u8; 32]>> {
+    Question::new(Query::SigningKey, |answer| match answer {
+        Answer::SigningKey(key) => Some(key),
         _ => None,
     })
 }

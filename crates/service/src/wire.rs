@@ -62,8 +62,10 @@ pub fn visible_to<'a>(principal: &Principal, task: Task<'a>) -> Task<'a> {
     if principal.may_in(Action::ReadPayloads, task.command) {
         return task;
     }
+    // An error often repeats the payload, and its stack can be a whole log.
+    let task = Task { error: "", last_error: "", error_stack: "", error_summary: None, ..task };
     let mut options = TaskOptions { saved_state: BTreeMap::new(), redacted: true, ..task.options.unwrap_or_default() };
-    options.depends_on.iter_mut().for_each(|dependency| dependency.result = None);
+    options.depends_on.iter_mut().for_each(|dependency| (dependency.result, dependency.error) = (None, None));
     let (payload, webhook) = (Some(RawJson(b"null")), origin_of(task.webhook));
     Task { payload, payload_preview: None, result: None, webhook, options: Some(options), ..task }
 }

@@ -1,8 +1,8 @@
 //! TLS connections and certificates. Only this crate depends on rustls. Other crates pass PEM and receive streams.
 //!
-//! Connections of codeq's own servers and clients use TLS 1.3 and trust only the configured certificate authorities.
-//! Only connections to servers of others, such as key servers, trust the system's certificate authorities
-//! ([`ClientTls::to_others`]). The URL of a database chooses its own [`Verification`].
+//! codeq's own servers use TLS 1.3, and members trust only the configured certificate authorities. Other connections
+//! trust the system's authorities by default ([`ClientTls::to_others`]).
+//! The URL of a database chooses its own [`Verification`].
 //!
 //! A configuration can be replaced at any time. Open connections keep the configuration with which they were made.
 //!

@@ -29,11 +29,11 @@ OMITTED = {
     "DeadGroup": "errorSummary tenantId",
     "Delivery": "webhookId",
     "HistoryEntry": "delayMs leaseMs position",
-    "Operation": "request startedBy updatedAt",
+    "Operation": "commands request startedBy tenantId updatedAt",
     "Queue": "claimedTotal inPerSecond nextDueAt outPerSecond pausedBy readyAges readyAgesEstimated readyByPriority series shard "
     "tenantId updatedAt waiters",
     "Run": "local",
-    "Schedule": "countsFromStart createdAt lastSkipped updatedAt",
+    "Schedule": "countsFromStart createdAt lastSkipped updatedAt version",
     "StoredPolicy": "createdAt tenantId topicId",
     "Task": "deadLetterTopic errorSummary idempotencyMode lastKnownLocation leaseUntil payloadBytes payloadEncoding "
     "payloadPreview resultKey retry savedStateOmitted status tenantId updatedAt",

@@ -41,9 +41,10 @@ const OMITTED = {
   BatchMember: ["payload", "payloadOmitted"],
   DeadGroup: ["errorSummary", "tenantId"],
   HistoryEntry: ["position"],
-  Operation: ["request"],
+  Operation: ["commands", "request", "tenantId"],
   Problem: ["leader", "leaderId", "numbers", "operation", "retryAfterSeconds", "scope", "title", "type"],
   QueueStats: ["readyAges", "readyAgesEstimated", "series", "shard", "tenantId", "updatedAt", "waiters"],
+  Schedule: ["version"],
   "TaskLogs.logs": ["position"],
   TaskRecord: [
     "cancelRequested", "deadLetterTopic", "errorSummary", "idempotencyKey", "idempotencyMode", "lastKnownLocation",

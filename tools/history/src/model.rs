@@ -187,7 +187,7 @@ impl<'a> Model<'a> {
             }
             Op::CountOutage(length) => Ok(self.count_outage(length.0)),
             // Only leaders read it.
-            Op::DoubtTime(_) => Ok(Outcome::Done),
+            Op::DoubtTime(_) | Op::OfferSigningKey(_) => Ok(Outcome::Done),
             Op::ResetTime => Ok(self.reset_time()),
             Op::Conserve(begins) => {
                 self.is_conserving = *begins;
@@ -1006,6 +1006,9 @@ impl<'a> Model<'a> {
         let schedule = self.schedule;
         if let Stage::Leased { .. } = self.tasks[&key].stage {
             return Err(Rejection::IsLeased);
+        }
+        if edit.version.is_some() && edit.version != self.view(edit.task).map(|view| view.version()) {
+            return Err(Rejection::RecordChanged);
         }
         edit.payload.map_or(Ok(()), |payload| self.check_growth(key, payload.len()))?;
         let item = self.item(key);

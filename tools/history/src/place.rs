@@ -235,6 +235,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
             | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)
+            | Op::OfferSigningKey(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime
             | Op::Conserve(_)

@@ -33,7 +33,8 @@ impl Principal {
         let only_reads = self.membership().is_some_and(|member| member.roles.iter().all(|role| role.only_reads()));
         let lacks_scope = action.scope().filter(|scope| !self.scopes().any(|own| own == *scope));
         match (action, &self.roles.binding, lacks_scope) {
-            (Action::ViewCluster | Action::AllMetrics, ..) => needs("viewer, operator or admin"),
+            (Action::Metrics, ..) => needs("metrics, viewer, operator or admin"),
+            (Action::ViewCluster, ..) => needs("viewer, operator or admin"),
             (Action::Join, ..) => needs("join, operator or admin"),
             (Action::Operate, ..) => needs("operator or admin"),
             (Action::AdministerCluster, ..) => needs("admin"),
@@ -54,8 +55,11 @@ impl Principal {
                 let role = self.role().unwrap_or_default();
                 refuse(Code::ReadOnlyToken, &format!("a token with the role {role} can only read"))
             }
-            (Action::Inspect | Action::Administer, ..) => {
-                let detail = "this route requires the scope codeq:admin or the role admin";
+            (Action::Inspect | Action::Control | Action::Administer, ..) => {
+                let detail = match action {
+                    Action::Administer => "this route requires the scope codeq:admin or the role admin",
+                    _ => "this route requires the scope codeq:admin, or the role admin or application",
+                };
                 Box::new(Problem::new(Code::AdminRequired, detail).error("unauthorized. Admin only"))
             }
             _ if !action.changes_a_tenant() && !self.may(Action::Identify) => {
@@ -97,6 +101,6 @@ impl Principal {
 }
 
 fn payloads_hidden() -> Box<Problem> {
-    let detail = "a token with the role observer cannot read or search payloads, results, logs or artifacts";
+    let detail = "a token with the role observer cannot read or search payloads, results, errors, logs or artifacts";
     Box::new(Problem::new(Code::PayloadsHidden, detail))
 }

@@ -79,10 +79,14 @@ pub(super) async fn deliver(
         Ok(prepared) => prepared,
         Err(next) => return (next, None),
     };
+    let Ok(generated) = courier.webhooks.generated_secret(&courier.shards, &callback.tenant).await else {
+        return (Next::After(AGAIN), None);
+    };
     let options = view.options.as_deref();
     let message = Message {
         id: format!("res-{}-{}", callback.task, callback.ending),
         tenant: callback.tenant.clone(),
+        generated,
         body: body(&view),
         headers: trace_headers(trace_parent(options), trace_state(options)),
         clock_ahead: courier.shards.node().clock_ahead(),

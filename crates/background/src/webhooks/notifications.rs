@@ -39,6 +39,7 @@ pub(super) async fn notify(
     let message = Message {
         id,
         tenant: subscription.tenant.clone(),
+        generated: courier.webhooks.generated_secret(&courier.shards, &subscription.tenant).await.ok()?,
         body: body.into(),
         headers: HeaderMap::new(),
         clock_ahead: courier.shards.node().clock_ahead(),

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use config::settings::{WebhookSettings, webhook_url};
-use config::signing;
+use config::signing::{self, Secret};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION, RETRY_AFTER};
 use reqwest::{Client, RequestBuilder, Url};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -26,6 +26,8 @@ pub(super) struct Message {
     pub(super) id: String,
     /// Selects the secrets.
     pub(super) tenant: Arc<str>,
+    /// Signs the call if the settings have no secret for the tenant.
+    pub(super) generated: Option<Secret>,
     pub(super) body: Bytes,
     /// Further headers.
     pub(super) headers: HeaderMap,
@@ -82,9 +84,10 @@ impl Sender {
     }
 
     fn request(&self, client: &Client, url: &Url, message: &Message) -> RequestBuilder {
-        let Message { id, tenant, body, headers, clock_ahead } = message;
+        let Message { id, tenant, generated, body, headers, clock_ahead } = message;
         let now = observe::clock::now().saturating_add_signed(-clock_ahead) / 1_000;
-        let secrets = self.settings.secrets.of_call(tenant);
+        let mut secrets = self.settings.secrets.of_call(tenant);
+        secrets.extend(generated.clone());
         let mut signed = signing::headers(&secrets, id, now, body);
         signed.extend(secrets.first().into_iter().flat_map(|secret| signing::codeq_headers(secret, now, body)));
         let request = client.post(url.clone()).header(CONTENT_TYPE, "application/json").headers(headers.clone());
@@ -141,7 +144,14 @@ mod tests {
     }
 
     fn message(clock_ahead: i64) -> Message {
-        Message { id: "res-1".into(), tenant: "acme".into(), body: "{}".into(), headers: HeaderMap::new(), clock_ahead }
+        Message {
+            id: "res-1".into(),
+            tenant: "acme".into(),
+            generated: None,
+            body: "{}".into(),
+            headers: HeaderMap::new(),
+            clock_ahead,
+        }
     }
 
     async fn post(sender: &Sender, url: &str) -> Result<u16, String> {

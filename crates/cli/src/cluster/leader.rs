@@ -76,12 +76,13 @@ pub(crate) fn leader(args: &LeaderArgs) -> ExitCode {
         None => show_leader(args),
         Some(LeaderAction::Transfer { name, zone, group, within, endpoint }) => {
             let within = within.map(|within| within.as_millis() as u64);
-            let body = TransferRequest { to: name.clone(), zone: zone.clone(), group: *group, timeout_ms: within };
+            let body =
+                TransferRequest { from: None, to: name.clone(), zone: zone.clone(), group: *group, timeout_ms: within };
             let extra = ACTION_TIMEOUT + Duration::from_millis(within.unwrap_or_default());
             act(endpoint, post("/cluster/leader/transfer", &body), extra, describe_leader)
         }
         Some(LeaderAction::StepDown { hold, endpoint }) => {
-            let body = StepDownRequest { hold_ms: hold.map(|hold| hold.as_millis() as u64) };
+            let body = StepDownRequest { from: None, hold_ms: hold.map(|hold| hold.as_millis() as u64) };
             act(endpoint, post("/cluster/leader/step-down", &body), ACTION_TIMEOUT, describe_leader)
         }
     }

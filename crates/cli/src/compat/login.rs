@@ -6,7 +6,6 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::{AnyRequest, Client, Repeat};
 use serde_json::{Value, json};
-use tls::ClientTls;
 
 use crate::compat::options::GlobalArgs;
 use crate::compat::prompt::{prompt, prompt_secret};
@@ -219,9 +218,7 @@ fn token_of(what: &str, request: &Request, values: &BTreeMap<&str, &str>, body: 
         sent = sent.header(name, value);
     }
     // CODEQ_CA names the authorities of codeq's servers. The identity server is another one.
-    let builder = Client::builder([server]);
-    let builder = if server.starts_with("https://") { builder.tls(ClientTls::to_others()?) } else { builder };
-    let client = builder.build()?;
+    let client = Client::builder([server]).build()?;
     let answer = block_on(client.first_answer(sent))?.with_context(|| format!("{what} failed"))?;
     if answer.status != 200 {
         bail!("{what} failed ({}): {}", answer.status, String::from_utf8_lossy(&answer.body));

@@ -134,7 +134,7 @@ fn builder(urls: &[String]) -> Result<Builder> {
     if !urls.iter().any(|url| url.starts_with("https://")) {
         return Ok(builder);
     }
-    let Some(path) = variable("CODEQ_CA") else { return Ok(builder.tls(ClientTls::to_others()?)) };
+    let Some(path) = variable("CODEQ_CA") else { return Ok(builder) };
     let pem = std::fs::read(&path).with_context(|| format!("cannot read {path}"))?;
     Ok(builder.tls(ClientTls::new(&pem, None)?))
 }

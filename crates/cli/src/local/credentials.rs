@@ -13,7 +13,8 @@ use crate::remote::endpoint::read_token;
 
 #[derive(Subcommand)]
 pub(crate) enum CredentialsCommand {
-    /// Create the cluster secret and the tokens of an application, a producer, a worker and an administrator.
+    /// Create the cluster secret and the tokens of an application, a producer, a worker, an administrator
+    /// and Prometheus.
     ///
     /// The command writes a file for each of them, and the settings for all nodes, which contain the cluster secret and
     /// only the SHA-256 of each token. The administrator has all rights in the tenant and on the cluster. Only the
@@ -96,6 +97,10 @@ fn generate(args: &CreateArgs) -> Result<Vec<Generated>> {
     if let Some(previous) = &args.previous {
         for role in Role::ALL {
             let path = previous.join(token_file_name(role));
+            // Releases up to 0.6 have no such token.
+            if role == Role::Metrics && !path.exists() {
+                continue;
+            }
             ensure!(
                 role != Role::Application || path.exists() || !previous.is_dir(),
                 "{} is missing; if the servers have no application token, fill the file with: openssl rand -hex 32",
@@ -118,10 +123,11 @@ fn token_file_name(role: Role) -> String {
 
 fn token_file(role: Role, token: &str) -> Generated {
     let purpose = match role {
-        Role::Application => "token that creates and claims tasks, and declares schedules",
+        Role::Application => "token that creates, claims, redrives and cancels tasks, and pauses queues",
         Role::Producer => "token that creates and reads tasks",
         Role::Worker => "token that claims tasks",
         Role::Admin => "token that administers the tenant and the cluster",
+        Role::Metrics => "token that reads the metrics",
     };
     Generated { name: token_file_name(role), text: format!("{token}\n"), purpose }
 }
@@ -134,7 +140,10 @@ fn settings(args: &CreateArgs, tokens: &[(Role, String)], secret: Option<&str>) 
     Ok(match args.format {
         Format::Config => ("codeq.yaml", settings.to_file()),
         Format::Env => ("codeq.env", settings.to_environment()),
-        Format::Kubernetes => ("secret.yaml", settings.to_secret(&args.secret_name)),
+        Format::Kubernetes => {
+            let (_, metrics) = tokens.iter().find(|(role, _)| *role == Role::Metrics).expect("each role has a token");
+            ("secret.yaml", settings.to_secret(&args.secret_name, metrics))
+        }
     })
 }
 

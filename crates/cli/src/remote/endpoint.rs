@@ -48,8 +48,8 @@ pub(crate) struct EndpointArgs {
     /// token file of the profile.
     #[arg(help_heading = HEADING, long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Profile with `endpoints` and `token-file`, from profiles.toml in ~/.config/codeq or in CODEQ_CONFIG_DIR. The
-    /// variables for servers and tokens do not apply to a named profile.
+    /// Profile with `endpoints`, `token-file` and `ca`, from profiles.toml in ~/.config/codeq or in CODEQ_CONFIG_DIR.
+    /// The variables for servers and tokens do not apply to a named profile.
     #[arg(help_heading = HEADING, long, value_name = "NAME", env = "CODEQ_PROFILE", hide_env_values = true)]
     profile: Option<String>,
     /// Tenant of the tasks and queues, for operators of the cluster. With `*`, lists of tasks, dead letters and queues
@@ -93,7 +93,8 @@ pub(crate) fn move_options_after_command(args: impl Iterator<Item = OsString>) -
 /// TLS options for HTTPS servers.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct TrustArgs {
-    /// File with the CA certificates that verify the server. Required for https:// URLs.
+    /// File with the CA certificates that verify the server. Default: that of the profile, or else the certificate
+    /// authorities of the system.
     #[arg(help_heading = HEADING, long, value_name = "FILE", env = "CODEQ_CA", hide_env_values = true)]
     ca: Option<PathBuf>,
     /// File with the client certificate.
@@ -112,16 +113,16 @@ pub(crate) struct TrustArgs {
 }
 
 impl TrustArgs {
-    /// Reads the certificates. Returns `None` without `--ca`; HTTPS is then impossible.
+    /// Reads the certificates. Returns `None` without any; a client then trusts the system's authorities.
     pub(crate) fn read(&self) -> Result<Option<ClientTls>> {
         let read = |path: &PathBuf| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-        let Some(ca) = &self.ca else { return Ok(None) };
         let own = match (&self.cert, &self.key) {
             (Some(cert), Some(key)) => Some((read(cert)?, read(key)?)),
             _ => None,
         };
         let own = own.as_ref().map(|(cert, key)| (cert.as_slice(), key.as_slice()));
-        Ok(Some(ClientTls::new(&read(ca)?, own)?))
+        let ca = self.ca.as_ref().map(read).transpose()?;
+        Ok((ca.is_some() || own.is_some()).then(|| ClientTls::to_others_with(ca.as_deref(), own)).transpose()?)
     }
 }
 
@@ -150,7 +151,7 @@ impl EndpointArgs {
 
     /// Like [`EndpointArgs::client`], but the client retries a request for `patience`.
     pub(crate) fn client_with_patience(&self, side: Side, patience: Duration) -> Result<Client> {
-        let (mut endpoints, tls) = (self.endpoints()?, self.trust.read()?);
+        let (mut endpoints, tls) = (self.endpoints()?, self.tls()?);
         let is_socket = |endpoint: &String| endpoint.starts_with(SOCKET_PREFIX);
         let has_token = self.has_token(side)?;
         let is_owner = matches!(side, Side::Producer) && self.tenant().is_some() && !has_token;
@@ -206,15 +207,17 @@ impl EndpointArgs {
     /// # Errors
     /// An address or the token is invalid.
     pub(crate) fn operator(&self) -> Result<Client> {
-        let (mut endpoints, tls) = (self.endpoints()?, self.trust.read()?);
-        if tls.is_none() {
-            // Another endpoint may work, for example the socket of a server with HTTPS.
+        let (mut endpoints, tls) = (self.endpoints()?, self.tls()?);
+        // The socket of a server needs no certificate, and the system may have no authorities.
+        if tls.is_none() && endpoints.iter().any(|endpoint| endpoint.starts_with(SOCKET_PREFIX)) {
             endpoints.retain(|endpoint| !endpoint.starts_with("https://"));
-            if endpoints.is_empty() {
-                bail!("https:// needs a CA certificate to verify the server: set --ca FILE or CODEQ_CA");
-            }
         }
         Ok(self.builder(endpoints, tls, Side::Producer)?.build()?)
+    }
+
+    fn tls(&self) -> Result<Option<ClientTls>> {
+        let ca = self.trust.ca.clone().or(profile::read(self.named_profile())?.ca);
+        TrustArgs { ca, ..self.trust.clone() }.read()
     }
 
     fn builder(&self, endpoints: Vec<String>, tls: Option<ClientTls>, side: Side) -> Result<Builder> {

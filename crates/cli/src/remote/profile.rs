@@ -30,6 +30,8 @@ pub(crate) struct Profile {
     pub(crate) endpoints: Vec<String>,
     /// File with a token.
     pub(crate) token_file: Option<PathBuf>,
+    /// File with the CA certificates that verify the servers.
+    pub(crate) ca: Option<PathBuf>,
     /// Tokens of a profile of codeQ.
     #[serde(skip)]
     pub(crate) tokens: Tokens,
@@ -39,7 +41,7 @@ impl From<codeq::Profile> for Profile {
     fn from(profile: codeq::Profile) -> Profile {
         let tokens = profile.tokens();
         let endpoints = Some(profile.base_url).filter(|url| !url.is_empty());
-        Profile { endpoints: endpoints.into_iter().collect(), token_file: None, tokens }
+        Profile { endpoints: endpoints.into_iter().collect(), tokens, ..Profile::default() }
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
+use api::v1::resources::Whoami;
 use clap::{Args, ValueEnum};
-use client::{Answer, Client, Error, Warning};
+use client::{Answer, AnyRequest, Client, Error, Warning};
 use serde::de::DeserializeOwned;
 
 use crate::exit::{NOT_FOUND, UNAVAILABLE, status_of};
@@ -68,6 +69,30 @@ pub(crate) fn call<W: Future<Output = Result<(), CommandError>>>(
     work: impl FnOnce(Client) -> W,
 ) -> ExitCode {
     call_as(Side::Producer, endpoint, work)
+}
+
+/// Like [`call`], for `work` that deletes `what`, unless that is `None`. Names it and its tenant before and after.
+pub(crate) fn deletion<W: Future<Output = Result<(), CommandError>>>(
+    endpoint: &EndpointArgs,
+    what: Option<String>,
+    work: impl FnOnce(Client) -> W,
+) -> ExitCode {
+    call(endpoint, |client| async move {
+        let Some(what) = what else { return work(client).await };
+        let tenant = rights(&client).await?.tenant_id;
+        // Without a tenant, the server refuses the deletion with the reason.
+        let say =
+            |verb: &str| (!tenant.is_empty()).then(|| output::note(&format!("{verb} {what} in the tenant {tenant}")));
+        say("deleting");
+        work(client).await?;
+        say("deleted");
+        Ok(())
+    })
+}
+
+/// Returns the rights of the token of `client`.
+pub(crate) async fn rights(client: &Client) -> Result<Whoami<String>, CommandError> {
+    Ok(client.send(AnyRequest::get("/v1/codeq/whoami")).await?.json()?)
 }
 
 /// Runs `work` with a client and returns the exit status.

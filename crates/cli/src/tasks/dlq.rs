@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::duration::seconds;
 use crate::output::table::cells;
-use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::call::{CallArgs, CommandError, call, deletion};
 use crate::tasks::filter::SelectionArgs;
 use crate::tasks::groups::{GroupsArgs, groups};
 use crate::tasks::list::{List, PageArgs, included};
@@ -157,11 +157,15 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
         }),
         DlqCommand::Groups(args) => call(&args.call.endpoint, |client| groups(client, args)),
         DlqCommand::Redrive(args) => args.run("/v1/codeq/dlq/redrive"),
-        DlqCommand::Purge(args) => call(&args.bulk.call.endpoint, |client| async move {
-            let confirm = if args.yes { "purge".into() } else { Value::Null };
-            let filter = args.filter.conditions(&client).await?;
-            let more = [("confirm", confirm), ("all", args.all.then_some(true).into())];
-            run_bulk(&client, "/v1/codeq/dlq/purge", &args.bulk, &filter, &more).await
-        }),
+        DlqCommand::Purge(args) => deletion(
+            &args.bulk.call.endpoint,
+            args.bulk.deletes(format!("dead letters of {}", args.filter.queues())),
+            |client| async move {
+                let confirm = if args.yes { "purge".into() } else { Value::Null };
+                let filter = args.filter.conditions(&client).await?;
+                let more = [("confirm", confirm), ("all", args.all.then_some(true).into())];
+                run_bulk(&client, "/v1/codeq/dlq/purge", &args.bulk, &filter, &more).await
+            },
+        ),
     }
 }

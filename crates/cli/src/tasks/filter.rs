@@ -133,6 +133,15 @@ impl StateArgs {
 }
 
 impl SelectionArgs {
+    /// Describes the selected queues.
+    pub(crate) fn queues(&self) -> String {
+        match &[&self.named_queues[..], &self.filter.queues].concat()[..] {
+            [] => "all queues".into(),
+            [queue] => format!("the queue {queue}"),
+            queues => format!("the queues {}", queues.join(", ")),
+        }
+    }
+
     /// As [`FilterArgs::conditions`], with the queues of the arguments.
     pub(crate) async fn conditions(&self, client: &Client) -> Result<Conditions, CommandError> {
         let mut conditions = self.filter.conditions(client).await?;

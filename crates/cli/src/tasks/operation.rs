@@ -68,7 +68,10 @@ pub(crate) struct BulkArgs {
     /// Count the matching tasks and show examples, without changing anything.
     #[arg(long, help_heading = HEADING)]
     pub(crate) dry_run: bool,
-    /// Tasks per second. Default: 100, and the server's maximum for purges.
+    /// Change only the tasks that this dry run has counted: none that is newer, and no more than it has found.
+    #[arg(long, help_heading = HEADING, value_name = "ID", conflicts_with = "dry_run")]
+    dry_run_id: Option<String>,
+    /// Tasks per second. Default: 100 for redrives, and otherwise the server's maximum.
     #[arg(long, help_heading = HEADING, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: Option<u32>,
     /// Start the operation in the background and print it, without waiting for its end.
@@ -76,6 +79,13 @@ pub(crate) struct BulkArgs {
     detach: bool,
     #[command(flatten)]
     pub(crate) call: CallArgs,
+}
+
+impl BulkArgs {
+    /// Returns `what` if the command deletes it before it ends.
+    pub(crate) fn deletes(&self, what: String) -> Option<String> {
+        (!self.dry_run && !self.detach).then_some(what)
+    }
 }
 
 /// Interval between two queries of a running operation.
@@ -120,6 +130,7 @@ pub(crate) async fn run_bulk(
     body.insert("filter".into(), as_object(filter));
     body.extend(args.rate.map(|rate| ("ratePerSecond".to_owned(), rate.into())));
     body.extend(args.dry_run.then(|| ("dryRun".to_owned(), true.into())));
+    body.extend(args.dry_run_id.as_deref().map(|id| ("dryRunId".to_owned(), id.into())));
     body.retain(|_, value| !value.is_null());
     let begun = start(client, path, &Value::Object(body)).await?;
     if args.detach {
@@ -239,14 +250,7 @@ async fn wait_for_end(client: &Client, id: &str) -> Result<Answer, CommandError>
 fn row(operation: &Operation<String>) -> Vec<String> {
     let Operation { operation_id, state, skipped, started_at, started_by, .. } = operation;
     let (mut kind, mut changed) = (operation.kind.clone(), operation.changed.to_string());
-    let request: Value = operation.request.get().parse().unwrap_or_default();
-    let queues = match &request["filter"]["command"] {
-        _ if kind == "queue.purge" => cell(&request["confirm"]),
-        Value::Array(queues) => {
-            escaped_line(&queues.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",")).into()
-        }
-        queue => cell(queue),
-    };
+    let queues = Some(operation.commands.join(",")).filter(|queues| !queues.is_empty());
     if operation.dry_run {
         (kind, changed) = (format!("{kind} (dry run)"), format!("0 of {changed}"));
     }

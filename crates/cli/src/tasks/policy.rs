@@ -15,7 +15,7 @@ use crate::output;
 use crate::output::record::{Format, Record};
 use crate::output::table::{cell, cells};
 use crate::remote::wording::policy_flag;
-use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::call::{CallArgs, CommandError, call, deletion};
 use crate::tasks::limit::{Limit, limit};
 use crate::tasks::list::{List, PageArgs};
 use crate::tasks::rate::{RateOptions, interval};
@@ -171,10 +171,14 @@ pub(crate) fn run(command: &PolicyCommand) -> ExitCode {
             target.call.print_as(&client.send(AnyRequest::get(&target.path())).await?, describe)
         }),
         PolicyCommand::List(args) => call(&args.call.endpoint, |client| list(client, args)),
-        PolicyCommand::Delete(target) => call(&target.call.endpoint, |client| async move {
-            warn_if_unknown(&client, &target.name).await;
-            Ok(client.delete_topic(&target.name).await?)
-        }),
+        PolicyCommand::Delete(target) => deletion(
+            &target.call.endpoint,
+            Some(format!("the policy of the queue {}", target.name)),
+            |client| async move {
+                warn_if_unknown(&client, &target.name).await;
+                Ok(client.delete_topic(&target.name).await?)
+            },
+        ),
     }
 }
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::interrupt::Notice;
 use crate::output::table::{cell, cells};
-use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::call::{CallArgs, CommandError, call, deletion};
 use crate::tasks::filter::FilterArgs;
 use crate::tasks::list::{Extras, List, PageArgs};
 use crate::tasks::operation::{BulkArgs, run_bulk, run_to_end};
@@ -129,26 +129,31 @@ pub(crate) fn run(command: &QueueCommand) -> ExitCode {
             target.post("/pause", &PauseBody { reason, duration, ..PauseBody::default() })
         }
         QueueCommand::Resume(target) => target.post("/resume", &json!({})),
-        QueueCommand::Purge(args) => call(&args.bulk.call.endpoint, |client| async move {
-            warn_if_unknown(&client, &args.command).await;
-            // A dry run needs no confirmation, but only this member names the queue in the list of operations.
-            let confirm = if args.yes || args.bulk.dry_run { args.command.as_str().into() } else { Value::Null };
-            let states = args.state.as_ref().map_or(Value::Null, |state| json!([state.to_ascii_uppercase()]));
-            let path = format!("/v1/codeq/queues/{}/purge", path_segment(&args.command));
-            let filter = args.filter.conditions(&client).await?;
-            run_bulk(&client, &path, &args.bulk, &filter, &[("confirm", confirm), ("states", states)]).await
-        }),
-        QueueCommand::Delete(DeleteArgs { purge, target, .. }) => call(&target.call.endpoint, |client| async move {
-            warn_if_unknown(&client, &target.command).await;
-            let delete = || client.send(AnyRequest::delete(&target.path(""), Repeat::Always));
-            // The first try reveals any other obstacle before a task is purged.
-            match delete().await {
-                Err(error) if *purge && error.code() == "queue_not_empty" => purge_all(&client, target).await?,
-                deleted => return Ok(deleted.map(drop)?),
-            }
-            delete().await?;
-            Ok(())
-        }),
+        QueueCommand::Purge(args) => deletion(
+            &args.bulk.call.endpoint,
+            args.bulk.deletes(format!("waiting tasks of the queue {}", args.command)),
+            |client| async move {
+                warn_if_unknown(&client, &args.command).await;
+                let confirm = if args.yes { args.command.as_str().into() } else { Value::Null };
+                let states = args.state.as_ref().map_or(Value::Null, |state| json!([state.to_ascii_uppercase()]));
+                let path = format!("/v1/codeq/queues/{}/purge", path_segment(&args.command));
+                let filter = args.filter.conditions(&client).await?;
+                run_bulk(&client, &path, &args.bulk, &filter, &[("confirm", confirm), ("states", states)]).await
+            },
+        ),
+        QueueCommand::Delete(DeleteArgs { purge, target, .. }) => {
+            deletion(&target.call.endpoint, Some(format!("the queue {}", target.command)), |client| async move {
+                warn_if_unknown(&client, &target.command).await;
+                let delete = || client.send(AnyRequest::delete(&target.path(""), Repeat::Always));
+                // The first try reveals any other obstacle before a task is purged.
+                match delete().await {
+                    Err(error) if *purge && error.code() == "queue_not_empty" => purge_all(&client, target).await?,
+                    deleted => return Ok(deleted.map(drop)?),
+                }
+                delete().await?;
+                Ok(())
+            })
+        }
     }
 }
 

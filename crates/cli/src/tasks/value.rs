@@ -12,7 +12,7 @@ use crate::duration::duration;
 use crate::output;
 use crate::output::progress::Progress;
 use crate::output::record::{Format, render};
-use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::call::{CallArgs, CommandError, deletion};
 
 #[derive(Subcommand)]
 pub(crate) enum ValueCommand {
@@ -31,7 +31,7 @@ pub(crate) struct CleanupArgs {
 }
 
 pub(crate) fn run(ValueCommand::Cleanup(args): &ValueCommand) -> ExitCode {
-    call(&args.call.endpoint, |client| clean_up(client, args))
+    deletion(&args.call.endpoint, Some("values".into()), |client| clean_up(client, args))
 }
 
 async fn clean_up(client: Client, args: &CleanupArgs) -> Result<(), CommandError> {

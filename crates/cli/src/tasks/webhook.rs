@@ -8,7 +8,7 @@ use client::{AnyRequest, Repeat};
 use serde_json::json;
 
 use crate::output::table::cells;
-use crate::tasks::call::{CallArgs, call};
+use crate::tasks::call::{CallArgs, call, deletion};
 use crate::tasks::filter::{Conditions, OneQueueArgs, as_object, past_time};
 use crate::tasks::list::{List, PageArgs};
 use crate::tasks::spelling::warn_if_unknown;
@@ -133,11 +133,14 @@ pub(crate) fn run(command: &WebhookCommand) -> ExitCode {
             };
             list.print(&client, args.call.format(), row).await
         }),
-        WebhookCommand::Purge(args) => call(&args.call.endpoint, |client| async move {
-            let body = json!({ "urlPrefix": args.url_prefix, "all": args.all, "dryRun": args.dry_run }).to_string();
-            args.call.print(&client.send(AnyRequest::post("/v1/codeq/webhooks/purge", body, Repeat::Always)).await?);
-            Ok(())
-        }),
+        WebhookCommand::Purge(args) => {
+            deletion(&args.call.endpoint, (!args.dry_run).then(|| "webhooks".into()), |client| async move {
+                let body = json!({ "urlPrefix": args.url_prefix, "all": args.all, "dryRun": args.dry_run }).to_string();
+                args.call
+                    .print(&client.send(AnyRequest::post("/v1/codeq/webhooks/purge", body, Repeat::Always)).await?);
+                Ok(())
+            })
+        }
         WebhookCommand::Secret(args) => call(&args.endpoint, |client| async move {
             args.print(&client.send(AnyRequest::post("/v1/codeq/webhooks/secret", "{}", Repeat::Always)).await?);
             Ok(())

@@ -36,6 +36,7 @@ impl Three {
             ("PERSISTENCE_CONFIG", format!(r#"{{"path": "{path}", "numShards": 4, "fsyncOnCommit": true}}"#)),
             ("CODEQ_SPREAD_QUEUES", "true".into()),
             ("RAFT_ENABLED", "true".into()),
+            ("ENV", "dev".into()),
             ("RAFT_MUX_ENABLED", "true".into()),
             ("RAFT_SELF_ID", NAMES[place].into()),
             ("RAFT_BIND_ADDR", self.peer(place)),

@@ -6,7 +6,7 @@ use std::path::Path;
 use saphyr::{LoadableYamlNode, Yaml};
 
 use crate::cluster::stop;
-use crate::process::{Codeq, End, codeq, free_ports, ready, run};
+use crate::process::{Codeq, End, codeq, free_ports, ready, request, run};
 use crate::vocabulary::words;
 
 /// A folder in which commands run.
@@ -79,7 +79,7 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
         let folder = Folder::new();
         let printed = folder.succeed(&format!("credentials create --tenant acme --format {format} --out c"), &[]);
         let mode = |name: &str| Path::new(&folder.path(name)).metadata().unwrap().permissions().mode() & 0o777;
-        assert_eq!(Vec::from_iter(printed.lines().map(|line| mode(words(line)[0]))), [0o600; 6], "{printed}");
+        assert_eq!(Vec::from_iter(printed.lines().map(|line| mode(words(line)[0]))), [0o600; 7], "{printed}");
         assert!(folder.read(settings).contains(folder.read("c/cluster-secret").trim()));
         for role in ["application", "producer", "worker", "admin"] {
             let token = folder.read(&format!("c/{role}.token"));
@@ -94,6 +94,13 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
         let lease = by("worker", "task claim mail --field leaseToken");
         by("worker", &format!("task nack {id} --lease-token {}", lease.trim()));
         assert_eq!(by("producer", &format!("task get {id} --field tenantId,state")), "acme\tDEAD\n");
+        let scrape =
+            |role: &str| request(&addr, "/metrics", Some(folder.read(&format!("c/{role}.token")).trim()), None);
+        assert_eq!(["metrics", "application"].map(|role| scrape(role).unwrap().status), [200, 403]);
+        for line in ["queue pause mail", "queue resume mail", "dlq redrive mail --dry-run"] {
+            by("application", line);
+        }
+        assert_eq!(folder.run("dlq purge mail --yes --token-file c/application.token", &at).status, Some(5));
         for line in ["task claim sms", "dlq redrive mail", "queue pause mail", "snapshot save backup.tar"] {
             let refused = folder.run(&format!("{line} --token-file c/producer.token"), &at);
             assert_eq!(refused.status, Some(5), "{line}: {refused:?}");
@@ -155,7 +162,7 @@ fn nothing_is_overwritten() {
         let end = folder.run(format!("credentials create --out c {options}").trim(), &[]);
         assert!(end.status != Some(0) && end.output.contains(expected), "{options}: {end:?}");
     }
-    assert_eq!((folder.read("c/admin.token"), std::fs::read_dir(folder.path("c")).unwrap().count()), (token, 5));
+    assert_eq!((folder.read("c/admin.token"), std::fs::read_dir(folder.path("c")).unwrap().count()), (token, 6));
 }
 
 /// Goal: on the server's machine, `--tenant` replaces a token. `--endpoints unix:PATH` works with either.

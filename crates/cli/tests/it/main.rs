@@ -13,6 +13,7 @@ mod codeq;
 mod config;
 mod credentials;
 mod damage;
+mod deletions;
 mod dev;
 mod disputes;
 mod events;

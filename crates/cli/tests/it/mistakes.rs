@@ -59,7 +59,11 @@ fn a_purge_without_a_condition_names_the_flag() {
         let refused = at(&server, line);
         assert!(refused.status != Some(0) && refused.output.contains(reason), "{line}: {refused:?}");
     }
-    assert_eq!(said(&server, "dlq purge --all --yes --field state"), "SUCCEEDED");
+    let scope = "dead letters of all queues in the tenant default";
+    assert_eq!(
+        said(&server, "dlq purge --all --yes --field state"),
+        format!("deleting {scope}\nSUCCEEDED\ndeleted {scope}")
+    );
     server.stop();
 }
 

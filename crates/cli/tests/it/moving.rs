@@ -86,8 +86,9 @@ fn tasks_keep_their_options() {
     same(&|server| server.json(&["schedule", "show", "report", "daily"]));
     assert_eq!(target.json(&["queue", "get", "full"])["pauseReason"], "moving");
     let retried = tasks(&target, "retried");
-    let found: Vec<_> = retried.iter().map(|task| json!([task["payload"], task["maxAttempts"]])).collect();
-    assert_eq!(found, [json!([1, 2]), json!([2, 3])]);
+    let found: Vec<_> =
+        retried.iter().map(|task| json!([task["payload"], task["attempts"], task["maxAttempts"]])).collect();
+    assert_eq!(found, [json!([1, 1, 3]), json!([2, 0, 3])]);
     // The retry still holds up its key. The end of a delay is converted between two clocks, each rounded on its own.
     let due = |task: &Value| task["runAt"].as_str().and_then(api::time::parse).expect("it is delayed");
     for queue in ["full", "retried"] {
@@ -120,7 +121,7 @@ fn a_repeated_import_keeps_the_order() {
     assert_eq!(target.json(&["tenant", "quota", "default"])["tasks"], 3);
     run(&target, &["tenant", "quota", "*", "--max-tasks", "none"]);
     assert!(run(&target, &["import", &file]).contains("tasks 452, policies 0, schedules 0; tasks that existed: 3"));
-    assert!(run(&target, &["import", &file]).contains("tasks that existed: 455"));
+    assert!(run(&target, &["import", &file]).contains("imported: nothing"));
     for server in [source, target] {
         let order = [(); 5].map(|()| attempt(&server, "mail", &["complete"])["payload"].clone());
         assert_eq!(order, [5, 2, 4, 3, 1]);
@@ -161,7 +162,7 @@ fn tasks_by_shard(server: &MemoryServer) -> Vec<u64> {
 }
 
 /// Goal: the policy in the file or the setting spreads a queue before its tasks arrive. A repeat finds each task, also
-/// after the queue has returned to its home, and after it was spread again.
+/// after the queue has returned to its home or was spread again, and without the record of the complete import.
 #[test]
 fn an_import_uses_all_shards_of_a_spread_queue() {
     for by_setting in [false, true] {
@@ -181,6 +182,7 @@ fn an_import_uses_all_shards_of_a_spread_queue() {
         assert!(divided.iter().all(|tasks| *tasks > 40), "{divided:?}");
         for spread in ["true", "false", "true"] {
             run(&target, &["queue", "policy", "set", "mail", "--spread", spread]);
+            run(&target, &["value", "cleanup", "--older-than", "0s"]);
             assert!(run(&target, &["import", &file]).contains("tasks that existed: 400"));
             assert_eq!(tasks_by_shard(&target), divided);
         }
@@ -188,37 +190,38 @@ fn an_import_uses_all_shards_of_a_spread_queue() {
     }
 }
 
-/// Goal: an import skips what it has sent, but only in the same cluster, and only while those lines are unchanged.
+/// Goal: an import that continues a month later creates no task twice, although the first ones have run and are gone.
+/// A line that the user adds is new, and so is the whole file under another name.
 #[test]
-fn an_import_continues_from_its_position() {
+fn an_import_continues_at_any_time() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, position) = (folder.path().join("tasks.jsonl"), folder.path().join("tasks.jsonl.position"));
-    let file = path.display().to_string();
-    let [source, target, other] = [(); 3].map(|()| MemoryServer::start(&[]));
-    source.create("first", "1", &[]);
-    assert!(source.with_input(&["task", "create", "second", "--lines"], "1\n".repeat(450)).status.success());
-    run(&source, &["export", &file]);
-    run(&target, &["tenant", "quota", "*", "--max-tasks", "250"]);
-    fails(&target, &["import", &file], "quota_exceeded");
-    run(&target, &["tenant", "quota", "*", "--max-tasks", "none"]);
-    let (whole, marks) = (std::fs::read_to_string(&path).unwrap(), std::fs::read(&position).unwrap());
-    let resume = |server: &MemoryServer| {
-        std::fs::write(&position, &marks).unwrap();
-        let output = run(server, &["import", &file]);
-        assert!(!position.exists());
-        output
+    let path = folder.path().join("tasks.jsonl");
+    let (source, mut target) = (MemoryServer::start(&[]), Fixture::start(&[]));
+    let url = format!("http://{}", target.addr);
+    let command = |line: &str| {
+        let line = format!("{line} --timeout 2m").replace("FILE", path.to_str().unwrap());
+        crate::process::run(&Vec::from_iter(line.split(' ')), &[("CODEQ_ENDPOINTS", &url)]).output
     };
+    assert!(source.with_input(&["task", "create", "mail", "--lines"], "1\n".repeat(450)).status.success());
+    run(&source, &["export", path.to_str().unwrap()]);
+    command("tenant quota * --max-tasks 250");
+    assert!(command("import FILE").contains("quota_exceeded"));
+    command("tenant quota * --max-tasks none");
+    command("task cancel-many mail");
+    assert_eq!(target.ask("advance 2592000000"), "ok");
 
-    let output = resume(&target);
-    assert!(output.contains("continuing after 201 tasks") && output.contains("tasks 201, "), "{output}");
-    assert!(output.contains("tasks that existed: 250"), "{output}");
-    assert!(resume(&other).contains("imported: tasks 451,"));
+    let output = command("import FILE");
+
+    assert!(output.contains("tasks 200, policies 0, schedules 0; tasks that existed: 250"), "{output}");
+    let whole = std::fs::read_to_string(&path).unwrap();
     let (begin, rest) = whole.split_once('\n').unwrap();
-    let added = rest.lines().next().unwrap().replace("first", "added");
-    std::fs::write(&path, [begin, &added, rest].join("\n")).unwrap();
-    assert!(!resume(&target).contains("continuing"));
-    assert_eq!(tasks_by_shard(&target), [452]);
-    [source, target, other].into_iter().for_each(MemoryServer::stop);
+    let added = r#"{"type":"task","id":"mine","queue":"mail","payload":"2","options":{}}"#;
+    std::fs::write(&path, [begin, added, rest].join("\n")).unwrap();
+    let output = command("import FILE");
+    assert!(output.contains("tasks 1, policies 0, schedules 0; tasks that existed: 450"), "{output}");
+    assert!(command("import FILE --again second").contains("imported: tasks 451,"));
+    source.stop();
+    target.stop();
 }
 
 /// Goal: one export has all tenants, also one with only a schedule or a quota. Dead letters keep their errors, and
@@ -248,7 +251,7 @@ fn all_tenants_move_with_their_quotas_and_dead_letters() {
     post(&origin, &format!("/tasks/{id}/nack"), &nack.to_string());
     ["1", "2", "3"].into_iter().for_each(|payload| drop(origin.create("mail", payload, &["--ordering-key", "o"])));
     run(&origin, &["queue", "policy", "set", "mail", "--max-pending", "1", "--max-payload-bytes", "1"]);
-    assert!(run(&origin, &["export", &file, "--dead-letters"]).contains("without their idempotency keys (1)"));
+    assert!(run(&origin, &["export", &file]).contains("without their idempotency keys (1)"));
     for line in [
         &*format!("import {file} --tenant default"),
         "task create mail 4 --tenant acme",
@@ -266,7 +269,7 @@ fn all_tenants_move_with_their_quotas_and_dead_letters() {
     let exported = operate(&source, &format!("export --all-tenants {file}"));
     assert!(exported.contains(counts), "{exported}");
     assert!(operate(&target, &format!("import {file}")).contains(counts));
-    assert!(operate(&target, &format!("import {file}")).contains("tasks that existed: 5"));
+    assert!(operate(&target, &format!("import {file}")).contains("imported: nothing"));
     fails(&target, &["import", &file, "--tenant", "acme"], "the file names its tenants");
 
     assert_eq!(operate(&target, "tenant list"), "acme\ndefault\nidle\nplanner\n");
@@ -295,7 +298,7 @@ fn all_tenants_move_with_their_quotas_and_dead_letters() {
 #[test]
 fn ordering_keys_keep_their_retries_and_dead_letters_in_place() {
     let folder = tempfile::tempdir().unwrap();
-    let [file, plain] = ["all.jsonl", "plain.jsonl"].map(|name| folder.path().join(name).display().to_string());
+    let file = folder.path().join("tasks.jsonl").display().to_string();
     let (source, target) = (MemoryServer::start(&[]), MemoryServer::start(&["--shards", "2"]));
     let key = ["--ordering-key", "o"];
     source.create("mail", "1", &["--ordering-key", "o", "--max-attempts", "1"]);
@@ -306,8 +309,7 @@ fn ordering_keys_keep_their_retries_and_dead_letters_in_place() {
     attempt(&source, "mail", &["nack"]);
     attempt(&source, "mail", &["nack", "--delay", "10m", "--reason", "busy"]);
 
-    assert!(run(&source, &["export", &plain]).contains("can overtake the retries of their ordering keys (1)"));
-    run(&source, &["export", &file, "--dead-letters"]);
+    run(&source, &["export", &file]);
     run(&target, &["import", &file]);
 
     for server in [source, target] {
@@ -367,7 +369,8 @@ fn a_policy_binds_imported_keys_and_refuses_no_schedule() {
     assert!(import().contains("tasks 1, policies 1, schedules 1"));
 
     assert_eq!(target.ask("advance 172800000"), "ok");
-    assert!(import().contains("tasks that existed: 1"));
+    let create = ["task", "create", "mail", "2", "--idempotency-key", "k"];
+    assert!(crate::process::run(&create, &[("CODEQ_ENDPOINTS", &url)]).output.contains("idempotency_conflict"));
     source.stop();
     target.stop();
 }
@@ -403,7 +406,8 @@ fn nothing_is_dropped_in_silence() {
     assert!(edited.status == Some(0) && edited.output.contains("is 1, but the export wrote 2"), "{edited:?}");
     assert_eq!(["mail", "part"].map(|queue| tasks(&target, queue).len()), [0, 1]);
     write(&whole.replace(r#""maxAttempts":5"#, r#""expiresAt":"2020-01-01T00:00:00Z""#));
-    assert!(run(&target, &["import", &file]).contains("expired: 1"));
+    fails(&target, &["import", &file], "has left out task number 1");
+    assert!(run(&target, &["import", &file, "--again", "rest"]).contains("expired: 1"));
     let moved = tasks(&target, "mail").remove(0);
     assert_eq!((&moved["state"], &moved["maxAttempts"]), (&json!("READY"), &json!(2)));
     source.stop();

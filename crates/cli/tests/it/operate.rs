@@ -54,6 +54,14 @@ fn one_becomes_three_and_one_again_under_load() {
     succeeds(&shown, "Leader  Term  Since  Public URL\nnode-b  ");
     let stepped = three.command(0, &["leader", "step-down", "--hold", "1m"]);
     assert!(stepped.status == Some(0) && !stepped.output.contains("node-b"), "{stepped:?}");
+    for route in ["step-down", "transfer"] {
+        let late = request(&three.addr(0), &format!("/cluster/leader/{route}"), None, Some(r#"{"from": "node-b"}"#));
+        assert_eq!(late.expect("it answers").json()["code"], "transfer_failed", "node-b no longer leads");
+    }
+    let is_held = || request(&three.addr(1), "/cluster/nodes", None, None).unwrap().body.contains("holdMs");
+    eventually("node-b shows its hold", || is_held().then_some(()));
+    succeeds(&three.command(0, &["leader", "transfer", "node-b"]), "node-b is the leader");
+    eventually("the transfer has ended the hold", || (!is_held()).then_some(()));
     succeeds(&three.command(0, &["leader", "transfer", "node-a"]), "node-a is the leader");
 
     succeeds(

@@ -279,7 +279,7 @@ fn the_import_reads_dead_letters_of_the_dashboard() {
     let utf16: Vec<u8> = format!("\u{feff}{file}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     expect(send(&target, "import -", file.replace("DEAD", "FAILED")), 1, &["only dead letters"]);
     expect(send(&target, "import -", utf16), 0, &["dead letters 2"]);
-    expect(send(&target, "import -", file), 0, &["tasks that existed: 2"]);
+    expect(send(&target, "import -", file), 0, &["imported: nothing"]);
     let imported: Vec<Value> =
         tasks(&target, "mail").iter().map(|task| json!([task["state"], task["payload"]])).collect();
     assert_eq!(imported, [json!(["DEAD", 1]), json!(["DEAD", "Zoë"])]);

@@ -14,7 +14,8 @@ fn start(folder: &std::path::Path) -> (Codeq, String) {
         "worker": {"provider": "static", "config": {"tokens": [worker("both"), worker("mailer")]}},
     });
     let file = folder.join("codeq.yaml");
-    std::fs::write(&file, json!({"auth": auth, "log": {"format": "json"}}).to_string()).expect("it is written");
+    std::fs::write(&file, json!({"env": "dev", "auth": auth, "log": {"format": "json"}}).to_string())
+        .expect("it is written");
     Codeq::serve(folder.join("data").to_str().expect("a text"), &["--config", file.to_str().expect("a text")])
 }
 

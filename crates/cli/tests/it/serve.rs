@@ -50,6 +50,7 @@ fn codeq_s_environment_starts_it_unchanged() {
             ("RAFT_BIND_ADDR", bind.as_str()),
             ("RAFT_PEERS", &list),
             ("RAFT_BOOTSTRAP", "true"),
+            ("ENV", "dev"),
             ("RAFT_MUX_ENABLED", "true"),
             ("PRODUCER_AUTH_PROVIDER", "static"),
             ("PRODUCER_AUTH_CONFIG", producer),

@@ -61,7 +61,7 @@ fn an_operator_sees_all_tenants_and_names_one() {
 fn an_observer_cannot_export() {
     let token = |role: &str| format!(r#"{{"token":"{role}","subject":"acme","raw":{{"role":["{role}"]}}}}"#);
     let tokens = format!(r#"{{"tokens":[{},{}]}}"#, token("observer"), token("readonly"));
-    let environment = [("PRODUCER_AUTH_PROVIDER", "static"), ("PRODUCER_AUTH_CONFIG", &tokens)];
+    let environment = [("ENV", "dev"), ("PRODUCER_AUTH_PROVIDER", "static"), ("PRODUCER_AUTH_CONFIG", &tokens)];
     let ([port], folder) = (free_ports(), tempfile::tempdir().unwrap());
     let (addr, file) = (format!("127.0.0.1:{port}"), folder.path().join("export"));
     let flags = ["serve", "--http-addr", &addr, "--storage", "memory", "--auth-allow-producer-as-worker"];
@@ -86,14 +86,18 @@ fn a_cleanup_frees_the_stored_bytes_of_a_tenant() {
     let usage = server.json(&["tenant", "storage", "default"]);
     assert!(usage["maxBytes"] == 100 && usage["endedBytes"].as_u64() > Some(100), "{usage}");
 
+    let clean_up = |flags: &str| {
+        let output = server.line(&format!("task cleanup {flags}"));
+        String::from_iter(output.split_inclusive('\n').filter(|line| !line.contains(" in the tenant ")))
+    };
     for other in ["--older-than 1h", "--older-than 0s --tenant acme"] {
-        assert_eq!(server.line(&format!("task cleanup --dead --keyed {other}")), "tasks deleted: 0\n");
+        assert_eq!(clean_up(&format!("--dead --keyed {other}")), "tasks deleted: 0\n");
     }
-    let kept = server.line("task cleanup --older-than 0s");
+    let kept = clean_up("--older-than 0s");
     assert!(kept.starts_with("tasks deleted: 0\ntasks kept: 1,") && kept.contains("--keyed"), "{kept}");
-    assert_eq!(server.line("task cleanup --older-than 0s --keyed"), "tasks deleted: 1\n");
+    assert_eq!(clean_up("--older-than 0s --keyed"), "tasks deleted: 1\n");
     assert_eq!(server.state(&dead), "DEAD");
-    assert_eq!(server.line("task cleanup --older-than 0s --keyed --dead --field deleted"), "1\n");
+    assert_eq!(clean_up("--older-than 0s --keyed --dead --field deleted"), "1\n");
     let table = server.line("tenant storage default");
     assert!(words(&table).ends_with(&["all", "0", "0", "0", "100"]), "{table}");
     assert_eq!(server.json(&["tenant", "storage", "*", "--max-bytes", "none"]).get("maxBytes"), None);

@@ -98,11 +98,11 @@ fn what_tls_init_makes_serves_a_cluster_and_its_clients() {
     assert!(distrusted.status == Some(3) && distrusted.output.contains("UnknownIssuer"), "{distrusted:?}");
     let plain = format!("http://127.0.0.1:{}", three.http[0]);
     assert_eq!(run(&["member", "list", "--endpoints", &plain], &[]).status, Some(3));
-    let unnamed = run(&["member", "list", "--endpoints", &three.url(0)], &[]);
-    assert!(
-        unnamed.output.contains("https:// needs a CA certificate to verify the server: set --ca FILE"),
-        "{unnamed:?}"
-    );
+    let [ca, cert, key] = ann.map(|path| path.to_str().expect("it is text"));
+    for (of_system, status) in [(ca, 0), (foreign.join("ca.crt").to_str().expect("it is text"), 3)] {
+        let args = ["member", "list", "--endpoints", &three.url(0), "--cert", cert, "--key", key];
+        assert_eq!(run(&args, &[("SSL_CERT_FILE", of_system)]).status, Some(status));
+    }
     stop(nodes);
 }
 
@@ -156,6 +156,7 @@ fn a_certificate_that_ends_soon_is_an_alarm() {
         let issued = authority.issue(&["127.0.0.1"], Usage::Server, Validity { from: -1, to: days });
         let Issued { certificate, key: own_key } = issued.expect("it is a name");
         write(&key, &own_key);
+        std::fs::set_permissions(&key, PermissionsExt::from_mode(0o600)).expect("the file is ours");
         write(&cert, &certificate);
     };
     renew(13);

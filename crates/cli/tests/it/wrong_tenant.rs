@@ -5,24 +5,28 @@ use serde_json::json;
 use crate::process::{Codeq, End, ready, run};
 
 /// A server with the administrators `acme` and `globex`, and with an `operator` whose own tenant is acme.
-struct Tenants {
+pub(crate) struct Tenants {
     _server: Codeq,
-    addr: String,
+    pub(crate) addr: String,
     folder: tempfile::TempDir,
 }
 
 impl Tenants {
-    fn start() -> Tenants {
+    pub(crate) fn start() -> Tenants {
         let folder = tempfile::tempdir().expect("a folder can be made");
+        let scopes = ["codeq:claim", "codeq:heartbeat", "codeq:nack", "codeq:result", "codeq:subscribe"];
+        let [acme, globex] = ["acme", "globex"].map(|name| {
+            json!({"token": name, "subject": name, "raw": {"tenantId": name, "role": "admin"}, "scopes": scopes,
+                "eventTypes": ["*"]})
+        });
         let tokens = json!([
-            {"token": "acme", "raw": {"tenantId": "acme", "role": "admin"}},
-            {"token": "globex", "subject": "w", "raw": {"tenantId": "globex", "role": "admin"},
-                "scopes": ["codeq:claim", "codeq:heartbeat", "codeq:result"], "eventTypes": ["*"]},
+            acme, globex,
             {"token": "operator", "raw": {"tenantId": "acme", "role": "admin", "clusterRole": "operator"}},
         ]);
         let provider = json!({"provider": "static", "config": {"tokens": tokens}});
+        let auth = json!({"producer": provider, "worker": provider});
         let file = folder.path().join("codeq.yaml");
-        std::fs::write(&file, json!({"auth": {"producer": provider, "worker": provider}}).to_string())
+        std::fs::write(&file, json!({"env": "dev", "webhook": {"targets": "127.0.0.1/32"}, "auth": auth}).to_string())
             .expect("it is written");
         let data = folder.path().join("data");
         let (_server, addr) =
@@ -32,14 +36,14 @@ impl Tenants {
     }
 
     /// Runs a command line, in which `DIR` stands for the folder of the test.
-    fn run(&self, token: &str, line: &str, more: &[(&str, &str)]) -> End {
+    pub(crate) fn run(&self, token: &str, line: &str, more: &[(&str, &str)]) -> End {
         let folder = self.folder.path().to_str().expect("it is text");
         let environment = [("CODEQ_ENDPOINTS", &*self.addr), ("CODEQ_TOKEN", token), ("CODEQ_CONFIG_DIR", folder)];
         run(&Vec::from_iter(line.replace("DIR", folder).split(' ')), &[&environment[..], more].concat())
     }
 
     #[track_caller]
-    fn succeed(&self, token: &str, line: &str) -> String {
+    pub(crate) fn succeed(&self, token: &str, line: &str) -> String {
         let end = self.run(token, line, &[]);
         assert_eq!(end.status, Some(0), "{line}: {end:?}");
         end.output.trim_end().to_owned()
@@ -137,7 +141,7 @@ fn an_import_keeps_the_tenant_unless_the_flag_names_another() {
     new.refuse("operator", "import DIR/mixed", &[], "does not name its tenant; import that part separately");
     assert_eq!(new.tasks(), [0, 0]);
     assert!(new.succeed("operator", "import DIR/file").contains("importing into the tenant globex"));
-    assert!(new.succeed("globex", "import DIR/unnamed").contains("tasks that existed: 1"));
+    assert!(new.succeed("globex", "import DIR/unnamed").contains("imported: nothing"));
     assert_eq!(new.tasks(), [0, 1]);
     new.succeed("operator", "import DIR/file --tenant acme");
     assert_eq!(new.tasks(), [1, 1]);

@@ -72,7 +72,11 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(fields::<sdk::Extended>(), "Extended", "leaseUntil ok");
     check(fields::<sdk::Finished>(), "TaskAndResult", "");
     check(fields::<sdk::HistoryEntry>(), "HistoryEntry", "delayMs leaseMs position");
-    check(fields::<sdk::Operation>(), "Operation", "estimatedTotal finishedAt request startedAt startedBy updatedAt");
+    check(
+        fields::<sdk::Operation>(),
+        "Operation",
+        "commands estimatedTotal finishedAt request startedAt startedBy tenantId updatedAt",
+    );
     check(fields::<sdk::OperationHold>(), "OperationHold", "");
     check(fields::<sdk::PendingWebhook>(), "Callback", "endedAt webhookId");
     check(fields::<sdk::Problem>(), "Problem", "leader leaderId numbers operation retryAfterSeconds scope title type");
@@ -82,7 +86,7 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(
         fields::<sdk::Schedule>(),
         "Schedule",
-        "batch blocked countsFromStart createdAt endAt lastSkipped overlap owner startAt task updatedAt",
+        "batch blocked countsFromStart createdAt endAt lastSkipped overlap owner startAt task updatedAt version",
     );
     check(
         fields::<sdk::Task>(),

@@ -136,6 +136,8 @@ pub(crate) enum Action {
     StepDown {
         hold: Millis,
     },
+    /// End the hold of a step down, because an operator wants this node to lead.
+    EndHold,
     /// Suspend leader balancing, because an operator has just transferred a group.
     Settle,
     /// Execute a step of a restore.
@@ -175,6 +177,7 @@ impl Action {
             | Action::Replace { .. }
             | Action::Transfer { .. }
             | Action::StepDown { .. }
+            | Action::EndHold
             | Action::Settle => Right::Operate,
         }
     }
@@ -188,6 +191,7 @@ impl Action {
             | Action::Promote { .. }
             | Action::Replace { .. }
             | Action::StepDown { .. }
+            | Action::EndHold
             | Action::Settle
             | Action::Restore(_)
             | Action::StillRestoring(_)
@@ -217,6 +221,7 @@ impl Action {
                 bytes.put_varint(hold.0);
             }
             Action::Settle => bytes.put_u8(3),
+            Action::EndHold => bytes.put_u8(11),
             Action::Demote { member, force } => {
                 bytes.put_u8(4);
                 bytes.put_bytes(member.as_bytes());
@@ -263,6 +268,7 @@ impl Action {
             },
             2 => Action::StepDown { hold: Millis(reader.varint()?) },
             3 => Action::Settle,
+            11 => Action::EndHold,
             4 => Action::Demote { member: reader.text()?.into(), force: reader.u8()? != 0 },
             5 => Action::Promote { member: reader.text()?.into() },
             6 => Action::Replace { member: reader.text()?.into(), address: reader.text()?.into() },
@@ -476,6 +482,7 @@ mod tests {
             Action::Replace { member: "a".into(), address: "b:7000".into() },
             Action::StepDown { hold: Millis(9) },
             Action::Settle,
+            Action::EndHold,
             Action::Demote { member: "a".into(), force: true },
             Action::Promote { member: "a".into() },
             Action::Token(TokenStep::Revoke(7)),
@@ -485,7 +492,7 @@ mod tests {
         for action in actions {
             assert_eq!(Action::decode(&mut Reader::new(&action.encode())), Ok(action));
         }
-        assert!(Action::decode(&mut Reader::new(&[11])).is_err());
+        assert!(Action::decode(&mut Reader::new(&[12])).is_err());
         let position = Some(Position { shard: ShardId(1), term: Term(2), index: Index(3) });
         let note = "words".to_owned();
         let outcomes = [

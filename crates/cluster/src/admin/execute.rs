@@ -74,6 +74,10 @@ pub(crate) async fn perform<S: StateMachine>(
         state.inbox.control(NodeControl::Settle);
         return Ok(Done::default());
     }
+    if *action == Action::EndHold {
+        set_hold(state, Millis(0));
+        return Ok(Done::default());
+    }
     if let Action::Trust(shard) = action {
         return trust(state, *shard, actor).await;
     }
@@ -97,7 +101,7 @@ pub(crate) async fn perform<S: StateMachine>(
             position.map(|position| Done { position: Some(position), ..done(state, RECORDS, String::new()) })
         }
         Action::Token(step) => perform_token(state, step).await,
-        Action::Settle | Action::StillRestoring(_) | Action::Trust(_) => Ok(Done::default()),
+        Action::EndHold | Action::Settle | Action::StillRestoring(_) | Action::Trust(_) => Ok(Done::default()),
     };
     let result = match &outcome {
         // The caller asks the next leader.
@@ -415,6 +419,10 @@ async fn transfer<S: StateMachine>(
     if target == me {
         return Ok(done(state, group, String::new()));
     }
+    if let Some(link) = state.peers.links.get(target).filter(|_| to.name.is_some()) {
+        // A member that has stepped down would hand the group over again. One of version 0.6 still does.
+        let _ = link.act(&Actor::node(), &Action::EndHold).await;
+    }
     let begun = Instant::now();
     // Another leader's term has begun, and that leader has committed an entry in it.
     let is_over = |status: &NodeStatus| {
@@ -451,13 +459,20 @@ async fn transfer<S: StateMachine>(
     Ok(done(state, group, String::new()))
 }
 
+/// Makes this node avoid leading for `hold`, and tells the other members.
+fn set_hold<S: StateMachine>(state: &State<S>, hold: Millis) {
+    *state.health.held_until.lock() = state.clock.now().mono + hold;
+    state.inbox.control(NodeControl::StepDown(hold));
+    crate::health::exchange::report_to_all(state);
+}
+
 async fn step_down<S: StateMachine>(state: &Arc<State<S>>, hold: Millis) -> Result<Done, Refused> {
     let me = state.me;
     let progress = state.published.status.borrow().progress.clone();
     if progress.values().any(|progress| successor(me, progress, u64::MAX).is_none()) {
         return Err(Refused::TransferFailed("no other voter can be reached".into()));
     }
-    state.inbox.control(NodeControl::StepDown(hold));
+    set_hold(state, hold);
     let is_over = |status: &NodeStatus| {
         status.shards.iter().all(|shard| {
             let leader = shard.consensus.leader;
@@ -465,7 +480,7 @@ async fn step_down<S: StateMachine>(state: &Arc<State<S>>, hold: Millis) -> Resu
         })
     };
     if !wait_until(state, TRANSFER_MAX.to_std(), is_over).await {
-        state.inbox.control(NodeControl::StepDown(Millis(0)));
+        set_hold(state, Millis(0));
         return Err(Refused::TransferFailed("no other voter took over in time".into()));
     }
     Ok(done(state, RECORDS, String::new()))

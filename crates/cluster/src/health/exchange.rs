@@ -47,6 +47,7 @@ fn report<S: StateMachine>(state: &State<S>) -> Report {
         memory: state.health.memory(),
         testimonies,
         overdrafts,
+        hold: *state.health.held_until.lock() - now.mono,
     }
 }
 

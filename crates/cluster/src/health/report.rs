@@ -81,6 +81,8 @@ pub struct Report {
     /// See [`replica::Replica::testimonies`].
     pub(crate) testimonies: Vec<Testimony>,
     pub(crate) overdrafts: Overdrafts,
+    /// The rest of the time for which the sender avoids leading, because it has stepped down.
+    pub(crate) hold: Millis,
 }
 
 /// Measurements of a member's disk. Absent: not measured.
@@ -199,6 +201,7 @@ impl Report {
             bytes.put_u8(u8::from(*is_damaged));
             bytes.put_bytes(&record.encode());
         }
+        bytes.put_varint(self.hold.0);
         bytes
     }
 
@@ -255,10 +258,12 @@ impl Report {
         }
         let mut next = || Ok(Overdraft { used: reader.varint()?, margin: reader.varint()?, unsaved: reader.varint()? });
         let overdrafts = Overdrafts { memory: next()?, disk: next()? };
+        let mut hold = Millis(0);
         if !reader.is_empty() {
             for testimony in &mut testimonies {
                 (testimony.is_damaged, testimony.record) = (reader.u8()? != 0, Record::decode(reader.bytes()?)?);
             }
+            hold = Millis(reader.varint()?);
         }
         // Newer versions may append fields.
         Ok(Report {
@@ -284,6 +289,7 @@ impl Report {
             memory,
             testimonies,
             overdrafts,
+            hold,
         })
     }
 }
@@ -381,13 +387,14 @@ mod tests {
                 memory: Overdraft { used: 9, margin: 10, unsaved: 0 },
                 disk: Overdraft { used: 0, margin: 1 << 30, unsaved: 11 },
             },
+            hold: Millis(12),
         };
         let bytes = report.encode();
         assert_eq!(Report::decode(&bytes).as_ref(), Ok(&report));
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
         assert_eq!(Report::decode(&later).as_ref(), Ok(&report), "a newer version may append fields");
         let shorter: Vec<_> = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok()).collect();
-        let mut released = report;
+        let mut released = Report { hold: Millis(0), ..report };
         for testimony in &mut released.testimonies {
             (testimony.record, testimony.is_damaged) = (Record::default(), true);
         }

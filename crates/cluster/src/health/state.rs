@@ -47,6 +47,8 @@ pub(crate) struct HealthState {
     pub(crate) refused_snapshot: Mutex<Option<u64>>,
     /// Other measurements of the disk at the last check.
     pub(crate) measured: Mutex<Measured>,
+    /// The time until which this node avoids leading, because it has stepped down.
+    pub(crate) held_until: Mutex<base::Mono>,
     /// Each thread that waits for free space has a clone.
     pub(super) waiting_writers: Arc<()>,
     /// The node must stop, so they give up.

@@ -76,8 +76,6 @@ pub struct Settings {
     pub metrics_commands_max: usize,
     /// Whether the metrics of queues have the label `tenant`.
     pub metrics_by_tenant: bool,
-    /// Whether `/metrics` requires a token.
-    pub metrics_need_token: bool,
     /// Whether to refuse cluster operations.
     pub read_only: bool,
     /// All settings at the start with their origins, for display. Contains no secrets.
@@ -164,8 +162,6 @@ pub struct GrpcSettings {
     pub ping_interval: Millis,
     /// Time for which streams continue at a shutdown.
     pub drain_grace: Millis,
-    /// Whether a stream ends when its token is no longer valid.
-    pub enforce_token_expiry: bool,
     /// Leases that end with the stream of their worker.
     pub release: Release,
 }

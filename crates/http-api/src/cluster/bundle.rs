@@ -62,9 +62,7 @@ pub(crate) async fn describe(state: &HttpState) -> Parts {
     let elections = cluster::http::look_back(state.node(), "/cluster/elections", "").await;
     parts.extend(elections.map(|response| ("elections.json".to_owned(), response.body)));
     parts.extend(
-        render_metrics(state, &state.shared.shards, None)
-            .await
-            .map(|text| ("metrics.txt".to_owned(), text.into_bytes())),
+        render_metrics(state, &state.shared.shards).await.map(|text| ("metrics.txt".to_owned(), text.into_bytes())),
     );
     parts
 }

@@ -206,7 +206,8 @@ async fn trust(shards: &Shards, call: &Call, member: &str) -> ApiResult<Reply> {
 
 /// Transfers leadership to another node.
 async fn transfer(shards: &Shards, call: &Call) -> ApiResult<Reply> {
-    let TransferRequest { to, zone, group, timeout_ms } = body(call)?;
+    let TransferRequest { from, to, zone, group, timeout_ms } = body(call)?;
+    check_leader(shards.node(), ShardId(group.unwrap_or(0)), from.as_deref())?;
     let timeout = time(timeout_ms, TRANSFER_MAX, "timeoutMs")?;
     if to.is_some() && zone.is_some() {
         let detail = "to and zone cannot be combined; send only one of them";
@@ -219,9 +220,21 @@ async fn transfer(shards: &Shards, call: &Call) -> ApiResult<Reply> {
 
 /// Makes the leader step down. It does not become leader again for `holdMs`.
 async fn step_down(shards: &Shards, call: &Call) -> ApiResult<Reply> {
-    let StepDownRequest { hold_ms } = body(call)?;
+    let StepDownRequest { from, hold_ms } = body(call)?;
+    check_leader(shards.node(), ShardId(0), from.as_deref())?;
     let hold = time(hold_ms, HOLD, "holdMs")?;
     perform(shards, call, |node| async move { node.step_down(hold).await }).await.map(reply)
+}
+
+/// Refuses a request that is meant for a member which no longer leads `shard`, as far as this node knows.
+fn check_leader(node: &Node, shard: ShardId, meant: Option<&str>) -> ApiResult<()> {
+    let leader = || node.member(node.leader(shard)).map(|member| member.name);
+    match meant.filter(|meant| leader().as_deref() != Some(meant)) {
+        Some(meant) => Err(Box::new(
+            Problem::new(Code::TransferFailed, format!("{meant} does not lead shard {}", shard.0)).field("from"),
+        )),
+        None => Ok(()),
+    }
 }
 
 fn read_addresses(body: &[u8]) -> Option<Vec<String>> {

@@ -2,7 +2,7 @@
 
 use api::v1::cluster::members::Reloaded;
 use api::{ApiResult, Code, Problem};
-use auth::{Action, Principal};
+use auth::Action;
 use cluster::http::{NoSuchCheck, Readiness, ReadyView, checks};
 use cluster::{Freshness, Stage};
 use hyper::Method;
@@ -40,11 +40,9 @@ pub(crate) fn routes() -> Vec<Route> {
         .responds(503, ResponseBody::Text)
         .responds(200, ResponseBody::Plain(schema::<ReadyView<'_>>()))
         .responds(503, ResponseBody::Plain(schema::<ReadyView<'_>>())),
-        Route::new(Method::GET, "/metrics", Action::Metrics, |ctx, call, _| {
-            Box::pin(metrics(&ctx.state, &ctx.shards, call))
-        })
-        .named("getMetrics", "Read the metrics for Prometheus")
-        .responds(200, ResponseBody::Text),
+        Route::new(Method::GET, "/metrics", Action::Metrics, |ctx, _, _| Box::pin(metrics(&ctx.state, &ctx.shards)))
+            .named("getMetrics", "Read the metrics for Prometheus")
+            .responds(200, ResponseBody::Text),
         Route::new(Method::POST, "/cluster/reload", Action::Operate, |ctx, _, _| Box::pin(reload(&ctx.state)))
             .named("reload", "Reload certificates, tokens, log levels and settings of webhooks")
             .audited("files")
@@ -73,15 +71,13 @@ fn readiness(state: &HttpState, call: &Call, only: Option<&str>) -> ApiResult<Re
     Ok(Reply::from(cluster::http::ready(checks, &request).map_err(unknown)?))
 }
 
-async fn metrics(state: &HttpState, shards: &Shards, call: &Call) -> ApiResult<Reply> {
+async fn metrics(state: &HttpState, shards: &Shards) -> ApiResult<Reply> {
     let disabled = || Box::new(Problem::new(Code::RouteNotFound, "metrics are disabled (metrics.enabled)"));
-    let reader = Some(&*call.principal).filter(|principal| !principal.may(Action::AllMetrics));
-    render_metrics(state, shards, reader).await.map(Reply::metrics).ok_or_else(disabled)
+    render_metrics(state, shards).await.map(Reply::metrics).ok_or_else(disabled)
 }
 
-/// Returns the metrics in Prometheus' text format, or `None` if metrics are disabled. With `reader`, they name only
-/// the queues that it reads.
-pub(super) async fn render_metrics(state: &HttpState, shards: &Shards, reader: Option<&Principal>) -> Option<String> {
+/// Returns the metrics in Prometheus' text format, or `None` if metrics are disabled.
+pub(super) async fn render_metrics(state: &HttpState, shards: &Shards) -> Option<String> {
     if !state.settings.metrics_enabled {
         return None;
     }
@@ -104,13 +100,7 @@ pub(super) async fn render_metrics(state: &HttpState, shards: &Shards, reader: O
     render_rate_limits(&mut text, &state.rate_limits);
     render_traces(&mut text, &state.traces);
     render_webhooks(&mut text, &state.metrics.calls, state.settings.metrics_commands_max);
-    if let Some(reader) = reader {
-        queues.retain(|queue| reader.may_in(Action::Read, &queue.command));
-        text = observe::metrics::of_tenant(&text, &reader.tenant, &queues);
-    }
-    if reader.is_none_or(|reader| reader.may_in_all(Action::Read)) {
-        state.metrics.render_usage(&mut text, &shards.admission().account(), reader.map(|reader| &*reader.tenant));
-    }
+    state.metrics.render_usage(&mut text, &shards.admission().account());
     Some(text)
 }
 

@@ -48,7 +48,7 @@ pub(crate) fn write(dialect: Dialect, answer: Reply) -> Reply {
 pub(crate) fn action_with_role(action: Action, headers: &HeaderMap, trusts_role: bool) -> Action {
     let is_admin =
         || headers.get("x-role").is_some_and(|role| role.as_bytes().trim_ascii().eq_ignore_ascii_case(b"admin"));
-    if matches!(action, Action::Inspect | Action::Administer) && trusts_role && is_admin() {
+    if matches!(action, Action::Inspect | Action::Control | Action::Administer) && trusts_role && is_admin() {
         Action::Manage
     } else {
         action

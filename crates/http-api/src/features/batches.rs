@@ -67,14 +67,14 @@ pub(crate) fn routes() -> Vec<Route> {
         .audited("batch")
         .may_take::<NoBody<'_>>()
         .returns::<Batch>(200),
-        Route::new(Method::POST, "/v1/codeq/batches/{id}/rerun", Action::Administer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/rerun", Action::Control, |ctx, call, id| {
             Box::pin(rerun(&ctx.service.batches, call, id))
         })
         .named("rerunBatch", "Run a task of a batch again, with all that follows from it")
         .audited("batch")
         .takes::<PartChoiceBody<'_>>()
         .returns::<Batch>(200),
-        Route::new(Method::POST, "/v1/codeq/batches/{id}/skip", Action::Administer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/skip", Action::Control, |ctx, call, id| {
             Box::pin(skip(&ctx.service.batches, call, id))
         })
         .named("skipBatchTask", "Continue a batch without one of its tasks")

@@ -19,7 +19,7 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/tasks/cancel", Action::Administer, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/cancel", Action::Control, |ctx, call, _| {
             Box::pin(start(ctx, call, BulkKind::Cancel, None))
         })
         .named("cancelTasks", "Cancel many tasks")
@@ -28,15 +28,13 @@ pub(crate) fn routes() -> Vec<Route> {
         .quota(Quota::BulkOperation)
         .takes::<CancelMany<'_>>()
         .returns::<Operation>(202),
-        Route::new(Method::POST, "/v1/codeq/tasks/retry", Action::Administer, |ctx, call, _| {
-            Box::pin(retry(ctx, call))
-        })
-        .named("retryTasks", "Redrive many ended tasks, or run delayed ones now")
-        .audited("tasks")
-        .quota(Quota::BulkOperation)
-        .may_take::<RedriveMany<'_>>()
-        .returns::<Operation>(202),
-        Route::new(Method::POST, "/v1/codeq/dlq/redrive", Action::Administer, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/retry", Action::Control, |ctx, call, _| Box::pin(retry(ctx, call)))
+            .named("retryTasks", "Redrive many ended tasks, or run delayed ones now")
+            .audited("tasks")
+            .quota(Quota::BulkOperation)
+            .may_take::<RedriveMany<'_>>()
+            .returns::<Operation>(202),
+        Route::new(Method::POST, "/v1/codeq/dlq/redrive", Action::Control, |ctx, call, _| {
             Box::pin(start(ctx, call, BulkKind::DeadRedrive, None))
         })
         .named("redriveDeadLetters", "Redrive many dead letters")
@@ -44,7 +42,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .quota(Quota::BulkOperation)
         .may_take::<RedriveMany<'_>>()
         .returns::<Operation>(202),
-        Route::new(Method::POST, "/v1/codeq/batches/{id}/redrive", Action::Administer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/redrive", Action::Control, |ctx, call, id| {
             Box::pin(redrive_batch(ctx, call, id))
         })
         .named("redriveBatch", "Redrive the dead and failed tasks of a batch and of its child batches")
@@ -74,7 +72,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(list(&ctx.service.bulk, call))
         })
         .named("listOperations", "List operations on many tasks")
-        .query(&["operationKind", "operationState", "page", "read"])
+        .query(&["operationKind", "operationState", "operationDryRun", "page", "read"])
         .returns::<OperationPage>(200),
         Route::new(Method::GET, "/v1/codeq/operations/{id}", Action::Inspect, |ctx, call, id| {
             Box::pin(get(&ctx.service.bulk, call, id))
@@ -82,13 +80,13 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("getOperation", "Read an operation")
         .query(&["read"])
         .returns::<Operation>(200),
-        Route::new(Method::POST, "/v1/codeq/operations/{id}/stop", Action::Administer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/operations/{id}/stop", Action::Control, |ctx, call, id| {
             Box::pin(set_state(&ctx.service.bulk, &ctx.redirects, call, id, BulkState::Stopped))
         })
         .named("stopOperation", "Stop an operation")
         .audited("operation")
         .returns::<Operation>(200),
-        Route::new(Method::POST, "/v1/codeq/operations/{id}/resume", Action::Administer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/operations/{id}/resume", Action::Control, |ctx, call, id| {
             Box::pin(set_state(&ctx.service.bulk, &ctx.redirects, call, id, BulkState::Running))
         })
         .named("resumeOperation", "Resume an operation")
@@ -141,6 +139,7 @@ async fn list(bulk: &Bulk, call: &Call) -> ApiResult<Reply> {
                 let state = BulkState::from_name(value);
                 filter.state = Some(state.ok_or_else(|| expected("RUNNING, STOPPED, SUCCEEDED or FAILED"))?);
             }
+            "dryRun" => filter.dry_run = Some(value.parse().map_err(|_| expected("true or false"))?),
             _ => return Err(unknown_parameter(name)),
         }
         Ok(())

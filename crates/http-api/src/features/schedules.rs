@@ -16,7 +16,7 @@ use service::schedules::{ScheduleRef, Schedules, StoredSchedule, redact};
 
 use crate::call::Call;
 use crate::prefer::Return;
-use crate::reads::{check_parameters, list_id, next_page, page_request, read_options, reply};
+use crate::reads::{check_parameters, expected_version, list_id, next_page, page_request, read_options, reply};
 use crate::redirect::Redirects;
 use crate::reply::Reply;
 use crate::route::{ResponseBody, Route};
@@ -46,6 +46,7 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("putSchedule", "Create or replace a schedule")
         .audited("schedule")
+        .query(&["ifMatch"])
         .takes::<ScheduleBody<'_>>()
         .returns::<Schedule>(200)
         .returns::<Schedule>(201),
@@ -122,7 +123,8 @@ async fn put(schedules: &Schedules, redirects: &Redirects, call: &Call, path: &s
     let fields = schedules.fields(call.caller(), of, &body)?;
     let new = schedules.check(call.caller(), of, &fields)?;
     redirects.check(call, [of.shard])?;
-    let (position, StoredSchedule { schedule, is_new }) = schedules.set(call.caller(), of, new).await?;
+    let (position, StoredSchedule { schedule, is_new }) =
+        schedules.set(call.caller(), of, new, expected_version(call)?).await?;
     Ok(Reply::of(if is_new { 201 } else { 200 }, &schedule).at(position))
 }
 

@@ -55,7 +55,8 @@ async fn put(ctx: &Context, call: &Call) -> ApiResult<Reply> {
 }
 
 async fn delete(ctx: &Context, call: &Call) -> ApiResult<Reply> {
-    call.warn_of_parameters();
+    check_parameters(call)?;
+    call.refuse_nulls(&["members", "maxVersion"])?;
     let (values, body) = (&ctx.service.values, call.required_json::<DeleteValuesBody<'_>>()?);
     ctx.redirects.check(call, body.key.as_deref().map(|key| values.shard_of(call.caller(), key)))?;
     let position = values.delete(call.caller(), &body).await?;

@@ -46,7 +46,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .returns::<WebhooksPurged>(200),
         // Not a GET, which the read-only roles could use.
         Route::new(Method::POST, "/v1/codeq/webhooks/secret", Action::Administer, |ctx, call, _| {
-            Box::pin(async move { secret(&ctx.service.callbacks, call) })
+            Box::pin(secret(&ctx.service.callbacks, call))
         })
         .named("revealWebhookSecret", "Show the secret that signs the webhooks of the tenant")
         .audited("webhook secret")
@@ -55,10 +55,10 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-fn secret(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
+async fn secret(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
     call.no_body()?;
     check_parameters(call)?;
-    Ok(Reply::of(200, &callbacks.secret(call.caller())?))
+    Ok(Reply::of(200, &callbacks.secret(call.caller()).await?))
 }
 
 async fn redeliver_many(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
@@ -68,6 +68,7 @@ async fn redeliver_many(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> 
 
 async fn purge(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
     check_parameters(call)?;
+    call.refuse_nulls(&["dryRun"])?;
     Ok(Reply::of(200, &callbacks.purge(call.caller(), &call.json()?).await?))
 }
 

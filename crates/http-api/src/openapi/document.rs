@@ -93,9 +93,7 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
 fn access(action: Action) -> (String, Value) {
     let rights = match action {
         Action::Open => return ("No token needed.".into(), json!([])),
-        Action::Metrics | Action::AllMetrics => {
-            return ("No token needed, unless `metrics.requireToken` is set.".into(), json!([{}, {"token": []}]));
-        }
+        Action::Metrics => "Cluster role `metrics` or `viewer`.",
         Action::Identify | Action::ViewStatus => "Any token of the tenant.",
         Action::ReadTask | Action::Read | Action::List => "Any token of the tenant, for its queues.",
         Action::ReadPayloads => "Any token of the tenant but an observer's, for its queues.",
@@ -105,7 +103,8 @@ fn access(action: Action) -> (String, Value) {
         Action::Claim | Action::Extend | Action::Release | Action::Nack | Action::Complete | Action::Subscribe => {
             &format!("Worker token with scope `{}`.", action.scope().unwrap_or_default())
         }
-        Action::Inspect => "Administrator, viewer or observer of the tenant.",
+        Action::Inspect => "Administrator, application, viewer or observer of the tenant.",
+        Action::Control => "Administrator or application of the tenant.",
         Action::Administer => "Administrator of the tenant.",
         Action::Join => "Cluster role `join` or `operator`.",
         Action::ViewCluster => "Cluster role `viewer`.",

@@ -137,6 +137,7 @@ fn named(key: &str) -> Vec<Value> {
             choice(&["dlq.redrive", "dlq.purge", "queue.purge", "tasks.cancel"]),
             "Only operations of this kind.",
         )],
+        "operationDryRun" => vec![query("dryRun", flag(), "Only dry runs, or only the other operations.")],
         "operationState" => vec![query(
             "state",
             choice(&["RUNNING", "STOPPED", "SUCCEEDED", "FAILED"]),
@@ -166,7 +167,7 @@ fn named(key: &str) -> Vec<Value> {
             all.push(query("limit", integer(1, 100), "Maximum number of queues."));
             all
         }
-        "ifMatch" => vec![header("If-Match", pattern("^[0-9]+$"), "The version that the policy must have.")],
+        "ifMatch" => vec![header("If-Match", pattern("^[0-9]+$"), "The version that the object must have.")],
         "worker" => vec![header("Codeq-Worker", text(), "The process, such as `host=web-1, slots=8, run=5f3a9c01`.")],
         "successor" => {
             let about = "The id of the leased task whose work this continues, a space, and its lease token.";

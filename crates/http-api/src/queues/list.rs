@@ -18,14 +18,14 @@ use crate::route::{ResponseBody, Route};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/queues/{command}/pause", Action::Administer, |ctx, call, command| {
+        Route::new(Method::POST, "/v1/codeq/queues/{command}/pause", Action::Control, |ctx, call, command| {
             Box::pin(pause(&ctx.service.queues, &ctx.redirects, call, command))
         })
         .named("pauseQueue", "Pause a queue")
         .audited("queue")
         .may_take::<PauseBody<'_>>()
         .returns::<Queue>(200),
-        Route::new(Method::POST, "/v1/codeq/queues/{command}/resume", Action::Administer, |ctx, call, command| {
+        Route::new(Method::POST, "/v1/codeq/queues/{command}/resume", Action::Control, |ctx, call, command| {
             Box::pin(resume(&ctx.service.queues, &ctx.redirects, call, command))
         })
         .named("resumeQueue", "Resume a queue")

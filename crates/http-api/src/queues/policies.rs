@@ -11,7 +11,9 @@ use service::queues::{Policies, Required, StoredPolicy};
 
 use crate::call::Call;
 use crate::compat::dialect::may_be_from_codeq;
-use crate::reads::{check_parameters, list_id, next_page, only_read_options, page_request, read_options, reply};
+use crate::reads::{
+    check_parameters, expected_version, list_id, next_page, only_read_options, page_request, read_options, reply,
+};
 use crate::redirect::Redirects;
 use crate::reply::Reply;
 use crate::route::{ResponseBody, Route};
@@ -111,33 +113,5 @@ fn written((position, stored): (Position, Option<StoredPolicy>)) -> Reply {
     match stored {
         Some(StoredPolicy { topic, is_new }) => Reply::of(if is_new { 201 } else { 200 }, &topic).at(position),
         None => Reply::empty(204).at(position),
-    }
-}
-
-fn expected_version(call: &Call) -> ApiResult<Option<u64>> {
-    call.header("if-match").map(read_version).transpose()
-}
-
-/// Reads the version in `If-Match`. 0 means that the queue must not have a policy.
-fn read_version(text: &str) -> ApiResult<u64> {
-    let text = text.trim();
-    let digits = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
-    let number = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
-    number.ok_or_else(|| {
-        let detail = "the header If-Match must be the version of the policy, or 0 if the queue must not have one";
-        Box::new(Problem::new(Code::InvalidField, detail).field("If-Match"))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_are_numbers_with_or_without_quotes() {
-        assert_eq!((read_version("3"), read_version(" \"12\" ")), (Ok(3), Ok(12)));
-        for bad in ["", "*", "W/\"3\"", "-1", "+1", "99999999999999999999"] {
-            assert!(read_version(bad).is_err(), "{bad}");
-        }
     }
 }

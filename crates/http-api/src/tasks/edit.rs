@@ -11,6 +11,7 @@ use service::tasks::Tasks;
 use service::wire;
 
 use crate::call::Call;
+use crate::reads::expected_version;
 use crate::reply::Reply;
 use crate::route::Route;
 
@@ -24,10 +25,11 @@ pub(crate) fn routes() -> Vec<Route> {
         .may_take::<CancelBody<'_>>()
         .returns::<Task<'_>>(200)
         .returns::<Task<'_>>(202),
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/redrive", Action::Administer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/redrive", Action::Control, |ctx, call, id| {
             Box::pin(redrive(&ctx.service.tasks, call, id))
         })
         .named("redriveTask", "Redrive an ended task")
+        .query(&["ifMatch"])
         .large_body()
         .audited("task")
         .may_take::<RedriveBody<'_>>()
@@ -38,6 +40,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("editTask", "Edit a waiting or dead task")
         .large_body()
         .audited("task")
+        .query(&["ifMatch"])
         .takes::<EditBody<'_>>()
         .returns::<Task<'_>>(200),
     ]
@@ -55,13 +58,13 @@ async fn cancel(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
 async fn redrive(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
     let body: RedriveBody<'_> = call.json()?;
     no_unknown_field(body.unknown.as_deref())?;
-    let (position, task) = tasks.redrive(call.caller(), id, &body).await?;
+    let (position, task) = tasks.redrive(call.caller(), id, &body, expected_version(call)?).await?;
     Ok(Reply::of(200, &wire::task(&task)).at(position))
 }
 
 async fn edit(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
     let body: EditBody<'_> = call.required_json()?;
     no_unknown_field(body.unknown.as_deref())?;
-    let (position, task) = tasks.edit(call.caller(), id, &body).await?;
+    let (position, task) = tasks.edit(call.caller(), id, &body, expected_version(call)?).await?;
     Ok(Reply::of(200, &wire::task(&task)).at(position))
 }

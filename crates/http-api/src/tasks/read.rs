@@ -8,6 +8,7 @@ use api::{ApiResult, Code, Problem};
 use auth::Action;
 use base::Millis;
 use hyper::Method;
+use hyper::header::HeaderName;
 use queue::listing::Reference;
 use service::filter::bad;
 use service::lists::waiting_to_api;
@@ -56,7 +57,9 @@ async fn get_task(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
         },
     };
     let found = tasks.read(call.caller(), &id, Wait { up_to, until }, &options).await?;
-    Ok(with_state(Reply::of(200, &wire::visible_to(&call.principal, wire::task(&found.value))), &found))
+    let reply = Reply::of(200, &wire::visible_to(&call.principal, wire::task(&found.value)));
+    let header = [(HeaderName::from_static("codeq-version"), found.value.version().into())];
+    Ok(with_state(reply.headers(header), &found))
 }
 
 async fn get_result(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {

@@ -9,9 +9,9 @@ use super::{Metrics, Queue, head, line};
 use crate::families::USAGE;
 
 impl Metrics {
-    /// Writes the usage of the tenant `only`, or of all. The largest rows have series of their own.
-    pub fn render_usage(&self, out: &mut String, account: &Account, only: Option<&str>) {
-        let tenants = account.tenants.iter().filter(|(name, _)| only.is_none_or(|only| ***name == *only));
+    /// Writes the usage of all tenants. The largest rows have series of their own.
+    pub fn render_usage(&self, out: &mut String, account: &Account) {
+        let tenants = account.tenants.iter();
         let mut rows: Vec<_> = tenants.flat_map(|(name, of)| of.rows.iter().map(move |row| (name, row))).collect();
         rows.sort_by_key(|(_, (_, footprint))| std::cmp::Reverse(footprint.memory + footprint.disk));
         let mut sums = BTreeMap::<(Kind, Queue), Footprint>::new();

@@ -189,10 +189,6 @@ impl HeldTasks {
         self.lines.contains_key(&queue)
     }
 
-    pub(crate) fn count_of(&self, queue: u32) -> u64 {
-        self.lines.get(&queue).map_or(0, |line| line.keys.len() as u64)
-    }
-
     pub(crate) fn creation(&self, batch: BatchId, number: u32) -> Option<Arc<[u8]>> {
         self.keys.get(&(batch, number)).map(|key| self.tasks[key].creation.clone())
     }

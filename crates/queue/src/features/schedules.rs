@@ -201,6 +201,13 @@ impl Schedules {
         match op {
             ScheduleOp::Set(set) => self.set_schedule(set, None, FEW_MAX, ctx)?,
             ScheduleOp::SetAmongMany(set) => self.set_schedule(set, None, (SCHEDULES_MAX, OF_TENANT_MAX), ctx)?,
+            ScheduleOp::Replace { set, version } => {
+                let current = self.find(&set.id()).map_or(0, |row| self.all[&row].content_version());
+                if current != *version {
+                    return Err(Rejection::VersionMismatch { current });
+                }
+                self.set_schedule(set, None, (SCHEDULES_MAX, OF_TENANT_MAX), ctx)?;
+            }
             ScheduleOp::Pause { of, is_paused } => {
                 let row = self.find(of)?;
                 if self.all[&row].is_paused != *is_paused {

@@ -245,6 +245,7 @@ const RERUN: u8 = 12;
 const SKIP: u8 = 13;
 /// Like [`ADD_EXTENDED`], with [`AddTasks::keeps_runs`].
 const ADD_KEEPING_RUNS: u8 = 14;
+const CANCEL_WAITING: u8 = 15;
 
 fn put_part(part: &NewPart<'_>, bytes: &mut Vec<u8>) {
     bytes.put_bytes(part.name.as_bytes());
@@ -385,8 +386,8 @@ impl<'a> BatchOp<'a> {
                 }
                 put_maybe_run(*from, bytes);
             }
-            BatchOp::Skip { tenant, id, number } => {
-                bytes.put_u8(SKIP);
+            BatchOp::Skip { tenant, id, number } | BatchOp::CancelWaiting { tenant, id, number } => {
+                bytes.put_u8(if matches!(self, BatchOp::Skip { .. }) { SKIP } else { CANCEL_WAITING });
                 bytes.put_bytes(tenant.as_bytes());
                 bytes.extend_from_slice(id);
                 bytes.put_varint(u64::from(*number));
@@ -398,7 +399,7 @@ impl<'a> BatchOp<'a> {
     pub(crate) fn tenant(r: &mut Reader<'a>) -> Option<&'a str> {
         match r.u8().ok()? {
             ADD | ADD_IF_ABSENT | ADD_EXTENDED | ADD_CHILDREN | ADD_KEEPING_RUNS => r.text().ok(),
-            CANCEL | RERUN | SKIP => r.text().ok(),
+            CANCEL | CANCEL_WAITING | RERUN | SKIP => r.text().ok(),
             _ => None,
         }
     }
@@ -424,6 +425,7 @@ impl<'a> BatchOp<'a> {
                 definitions: list(r, |r| Ok((r.narrow::<u32>()?, decode_creation(r.bytes()?)?)))?,
                 from: maybe_run(r)?,
             }),
+            CANCEL_WAITING => BatchOp::CancelWaiting { tenant: r.text()?, id: r.array()?, number: r.narrow()? },
             SKIP => BatchOp::Skip { tenant: r.text()?, id: r.array()?, number: r.narrow()? },
             _ => return Err(Malformed),
         })

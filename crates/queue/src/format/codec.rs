@@ -77,6 +77,7 @@ const DOUBT_TIME: u8 = 82;
 const START: u8 = 85;
 const DEFER: u8 = 86;
 const ADOPT: u8 = 90;
+const OFFER_SIGNING_KEY: u8 = 91;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -253,6 +254,10 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(COUNT_OUTAGE);
             bytes.put_varint(length.0);
         }
+        Op::OfferSigningKey(key) => {
+            bytes.put_u8(OFFER_SIGNING_KEY);
+            bytes.extend_from_slice(key);
+        }
         Op::DoubtTime(by) => {
             bytes.put_u8(DOUBT_TIME);
             bytes.put_varint(by.0);
@@ -414,6 +419,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         ADOPT => Op::Adopt(Edition::adopted(r.varint()?).ok_or(Malformed)?),
         ADOPT_RULES => Op::AdoptRules { is_from_0_4: has_marker(1, r) },
         COUNT_OUTAGE => Op::CountOutage(Millis(r.varint()?)),
+        OFFER_SIGNING_KEY => Op::OfferSigningKey(r.array()?),
         DOUBT_TIME => Op::DoubtTime(Millis(r.varint()?)),
         POSTPONE_DELETION => Op::PostponeDeletion(Millis(r.varint()?)),
         ALLOW_PAGING => Op::AllowPaging { head: r.narrow()? },
@@ -467,7 +473,7 @@ pub fn tenant(bytes: &[u8]) -> Option<&str> {
     let r = &mut reader;
     match r.u8().ok()? {
         ADOPT_RULES | ALLOW_PAGING | CONFIGURE | CONSERVE | COUNT_OUTAGE | DOUBT_TIME | FORGET_SESSIONS | OUTBOX
-        | POSTPONE_DELETION | RESET_TIME => return None,
+        | OFFER_SIGNING_KEY | POSTPONE_DELETION | RESET_TIME => return None,
         CALLBACK => {
             let CallbackOp::Resend(resend) = CallbackOp::decode(r).ok()? else { return None };
             return Some(resend.tenant);
@@ -505,8 +511,9 @@ fn put_edit(edit: &Edit<'_>, bytes: &mut Vec<u8>) {
     bytes.put_u8(u8::from(edit.payload.is_some()));
     bytes.put_bytes(edit.payload.unwrap_or_default());
     bytes.put_option(edit.max_attempts.map(u64::from));
-    bytes.put_u8(u8::from(edit.webhook.is_some()));
+    bytes.put_u8(u8::from(edit.webhook.is_some()) | u8::from(edit.version.is_some()) << 1);
     bytes.put_bytes(edit.webhook.unwrap_or_default().as_bytes());
+    edit.version.into_iter().for_each(|version| bytes.put_varint(version));
 }
 
 fn edit<'a>(r: &mut Reader<'a>) -> Result<Edit<'a>, Malformed> {
@@ -517,9 +524,10 @@ fn edit<'a>(r: &mut Reader<'a>) -> Result<Edit<'a>, Malformed> {
     let has_payload = flag(r)?;
     let payload = has_payload.then_some(r.bytes()?);
     let max_attempts = r.option()?.map(u32::try_from).transpose().map_err(|_| Malformed)?;
-    let has_webhook = flag(r)?;
-    let webhook = has_webhook.then_some(r.text()?);
-    Ok(Edit { tenant, task, priority, schedule, payload, max_attempts, webhook })
+    let present @ 0..=3 = r.u8()? else { return Err(Malformed) };
+    let webhook = (present & 1 != 0).then_some(r.text()?);
+    let version = (present & 2 != 0).then(|| r.varint()).transpose()?;
+    Ok(Edit { tenant, task, priority, schedule, payload, max_attempts, webhook, version })
 }
 
 /// Returns the output of [`encode`].

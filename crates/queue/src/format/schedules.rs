@@ -94,6 +94,7 @@ const REMOVE: u8 = 3;
 const STEP: u8 = 4;
 const CONDITIONAL_STEP: u8 = 5;
 const SET_AMONG_MANY: u8 = 6;
+const REPLACE: u8 = 7;
 
 fn put_name(of: &ScheduleName<'_>, bytes: &mut Vec<u8>) {
     [of.tenant, of.command, of.name].into_iter().for_each(|text| bytes.put_bytes(text.as_bytes()));
@@ -136,6 +137,11 @@ impl<'a> ScheduleOp<'a> {
                 bytes.put_u8(if matches!(self, ScheduleOp::Set(_)) { SET } else { SET_AMONG_MANY });
                 set.encode(bytes);
             }
+            ScheduleOp::Replace { set, version } => {
+                bytes.put_u8(REPLACE);
+                set.encode(bytes);
+                bytes.put_varint(*version);
+            }
             ScheduleOp::Pause { of, is_paused } => {
                 bytes.put_u8(if *is_paused { PAUSE } else { RESUME });
                 put_name(of, bytes);
@@ -167,6 +173,7 @@ impl<'a> ScheduleOp<'a> {
                 let set = Box::new(SetSchedule::decode(r)?);
                 if kind == SET { ScheduleOp::Set(set) } else { ScheduleOp::SetAmongMany(set) }
             }
+            REPLACE => ScheduleOp::Replace { set: Box::new(SetSchedule::decode(r)?), version: r.varint()? },
             kind @ (PAUSE | RESUME) => ScheduleOp::Pause { of: name(r)?, is_paused: kind == PAUSE },
             REMOVE => ScheduleOp::Remove(name(r)?),
             kind @ (STEP | CONDITIONAL_STEP) => ScheduleOp::Step(ScheduleStep {

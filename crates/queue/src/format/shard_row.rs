@@ -53,6 +53,8 @@ pub(crate) struct ShardRow {
     pub(crate) adopted_in: Option<Index>,
     /// Stored from [`Edition::V7`] on. Before it, the digest shows the edition.
     pub(crate) edition: Edition,
+    /// See [`crate::Op::OfferSigningKey`].
+    pub(crate) signing_key: Option<[u8; 32]>,
 }
 
 impl ShardRow {
@@ -85,6 +87,7 @@ impl ShardRow {
             row.added_number(self.from_0_4_before.map(|index| index.0));
             row.added_number(self.adopted_in.map(|index| index.0));
             row.added_number((self.edition > Edition::V6).then_some(self.edition as u64));
+            row.added(self.signing_key.as_ref().map_or(Value::Null, |key| Value::Blob(key)));
         });
     }
 
@@ -123,12 +126,14 @@ impl ShardRow {
             from_0_4_before: r.added_number()?.map(Index),
             adopted_in: r.added_number()?.map(Index),
             edition: Edition::V5,
+            signing_key: None,
         };
         let edition = match r.added_number()? {
             Some(number) => Edition::adopted(number).ok_or(Malformed)?,
             None if row.digest.is_some() => Edition::V6,
             None => Edition::V5,
         };
-        Ok(ShardRow { edition, ..row })
+        let signing_key = if r.is_empty() { None } else { r.maybe_array()? };
+        Ok(ShardRow { edition, signing_key, ..row })
     }
 }

@@ -190,7 +190,7 @@ pub(crate) const TABLES: &[Table] = &[
             conserving INTEGER NULL, forgotten_sessions INTEGER NULL, paging_head INTEGER NULL,
             value_version INTEGER NULL, value_expiry INTEGER NULL, last_message INTEGER NULL, outages INTEGER NULL,
             digest INTEGER NULL, time_doubt INTEGER NULL, from_0_4_before INTEGER NULL, adopted_in INTEGER NULL,
-            edition INTEGER NULL,
+            edition INTEGER NULL, signing_key BLOB NULL,
         },
         indexes: &[],
     },

@@ -227,6 +227,7 @@ impl Plan {
         match self.kind {
             BulkKind::DeadRedrive if task.ended_at.is_none() => {
                 let edit = Edit {
+                    version: None,
                     tenant,
                     task: key,
                     priority: self.priority,

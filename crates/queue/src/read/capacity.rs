@@ -92,7 +92,7 @@ impl Capacity<'_> {
         match op {
             Op::Create(create) => self.store.knows_key_of(create) && self.store.is_answered(create),
             Op::Batch(BatchOp::Add(added)) => self.features.observers.batches.adds_nothing(added),
-            Op::Schedule(ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set)) => {
+            Op::Schedule(ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) | ScheduleOp::Replace { set, .. }) => {
                 self.features.schedules.adds_nothing(set)
             }
             Op::SetOwned(owned) => owned.schedules.iter().all(|(_, set)| self.features.schedules.adds_nothing(set)),

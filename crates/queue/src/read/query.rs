@@ -117,13 +117,6 @@ pub(crate) fn answer(
             (Answer::Batch(located), wait)
         }
         Query::HeldTask(batch, number) => (Answer::HeldTask(held.creation(*batch, *number)), None),
-        Query::HeldCount { tenant, commands } if commands.is_empty() => {
-            (Answer::HeldCount(held.usage_of(tenant).tasks), None)
-        }
-        Query::HeldCount { tenant, commands } => {
-            let queues = commands.iter().filter_map(|command| store.queue_id(tenant, command));
-            (Answer::HeldCount(queues.map(|queue| held.count_of(queue)).sum()), None)
-        }
         Query::HeldBelow(id) => (Answer::Holds(batches.held_below(id)), None),
         Query::ReachedLimit { tenant, command } => {
             (Answer::ReachedLimit(store.queue_id(tenant, command).and_then(|queue| reached_limit(store, queue))), None)
@@ -162,6 +155,7 @@ pub(crate) fn answer(
             (Answer::Messages(page), wait)
         }
         Query::Overdue => (Answer::Overdue(store.is_overdue()), None),
+        Query::SigningKey => (Answer::SigningKey(store.signing_key()), None),
         Query::Usage => (Answer::Usage(capacity.usage()), None),
         Query::Account(first) => (Answer::Account(capacity.account(*first)), None),
         Query::Storage(tenant) => (Answer::Storage(capacity.stored(tenant)), None),

@@ -29,7 +29,11 @@ impl Op<'_> {
             | Op::SetPolicy(_)
             | Op::Pause { .. }
             | Op::EndAttempt { .. } => true,
-            op => matches!(op, Op::Batch(_) | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_))),
+            op => matches!(
+                op,
+                Op::Batch(_)
+                    | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_) | ScheduleOp::Replace { .. })
+            ),
         }
     }
 
@@ -54,7 +58,9 @@ impl Op<'_> {
             }
             Op::Log { .. } | Op::Pause { .. } | Op::SpreadIfNew { .. } => Demand::Stores,
             Op::SetPolicy(set) if set.policy.is_some() => Demand::Stores,
-            Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_)) => Demand::GrowsPayload,
+            Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_) | ScheduleOp::Replace { .. }) => {
+                Demand::GrowsPayload
+            }
             Op::SetOwned(owned) if !owned.schedules.is_empty() => Demand::GrowsPayload,
             Op::Save { values, .. } => {
                 Demand::GrowsTask(values.iter().map(|(name, value)| name.len() + value.len()).sum())
@@ -107,6 +113,7 @@ impl Op<'_> {
             | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)
+            | Op::OfferSigningKey(_)
             | Op::PostponeDeletion(_)
             | Op::ResetTime => Demand::Nothing,
         }

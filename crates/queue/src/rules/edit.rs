@@ -31,6 +31,9 @@ pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>, saved: Saved) -> Resu
         return Err(Rejection::IsLeased);
     }
     let task = store.tasks().get(slot);
+    if edit.version.is_some_and(|version| version != store.view(task).version()) {
+        return Err(Rejection::RecordChanged);
+    }
     if let Some(payload) = edit.payload {
         check_payload(store, task.queue, payload)?;
         store.check_growth(slot, payload)?;

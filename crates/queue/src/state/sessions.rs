@@ -13,13 +13,18 @@ use base::{Index, LeaseTime};
 use crate::format::tables::SESSIONS;
 use crate::types::id::TaskKey;
 use crate::types::rejection::Rejection;
-use crate::types::session::{SESSIONS_MAX, SessionId, SessionKey, SessionUsage, UNSETTLED_MAX};
+use crate::types::session::{
+    IMPORT_UNSETTLED_MAX, IMPORTS_MAX, SESSIONS_MAX, SessionId, SessionKey, SessionUsage, UNSETTLED_MAX,
+};
 
 /// Maximum number of expired sessions that an entry removes.
 const TIDIED_PER_ENTRY: usize = 4_096;
 
 /// Maximum number of idle sessions that an operation removes.
 const FORGOTTEN_PER_OPERATION: u64 = 4_096;
+
+/// The end of an import's session. Such a session is not among [`Sessions::uses`], so it is never forgotten as idle.
+pub(crate) const NEVER: LeaseTime = LeaseTime(1 << 62);
 
 /// The sessions of all tenants. A lookup checks whether a session has expired; [`Sessions::tidy`] only frees memory.
 #[derive(Default)]
@@ -103,12 +108,24 @@ impl Sessions {
         let used = TaskKey(new.task).index();
         if session.used != used || session.unsettled.is_empty() {
             self.uses.remove(&(session.used, session.row));
-            self.uses.insert((used, session.row), name());
+            self.uses.extend((session.ends < NEVER).then(|| ((used, session.row), name())));
             session.used = used;
         }
-        session.add(key.floor, new);
+        let is_import = session.ends == NEVER;
+        let least_floor = if is_import { (key.sequence + 1).saturating_sub(IMPORT_UNSETTLED_MAX) } else { 0 };
+        session.add(key.floor.max(least_floor), new);
         if !std::mem::replace(&mut session.is_changed, true) {
             self.changed.push(name());
+        }
+        if is_import && session.row == new.task {
+            self.limit_imports(tenant);
+        }
+    }
+
+    fn limit_imports(&mut self, tenant: &Arc<str>) {
+        let newest_first = self.ends.range((NEVER, 0)..).rev().map(|(_, name)| name);
+        if let Some(oldest) = newest_first.filter(|(owner, _)| owner == tenant).nth(IMPORTS_MAX).cloned() {
+            self.remove(&oldest);
         }
     }
 
@@ -122,7 +139,7 @@ impl Sessions {
 
     /// Returns when the next session expires.
     pub(crate) fn next_end(&self) -> Option<LeaseTime> {
-        self.ends.first_key_value().map(|((ends, _), _)| *ends)
+        self.ends.first_key_value().map(|((ends, _), _)| *ends).filter(|ends| *ends < NEVER)
     }
 
     /// Removes expired sessions.
@@ -195,7 +212,7 @@ impl Sessions {
         let unsettled = decode_unsettled(floor, row.maybe_bytes()?.unwrap_or_default())?;
         self.ends.insert((ends, key), (tenant.clone(), id));
         let used = TaskKey(unsettled.iter().map(|unsettled| unsettled.task).max().unwrap_or(key)).index();
-        self.uses.insert((used, key), (tenant.clone(), id));
+        self.uses.extend((ends < NEVER).then(|| ((used, key), (tenant.clone(), id))));
         let session = Session { row: key, floor, ends, used, unsettled, is_changed: false };
         self.of_tenants.entry(tenant).or_default().insert(id, session).map_or(Ok(()), |_| Err(Malformed))
     }
@@ -302,6 +319,25 @@ mod tests {
 
         sessions.forget(Index(0), 0);
         assert_eq!(sessions.find("acme", &new, NOW), Ok(None), "the limit ends even if no session is idle");
+    }
+
+    #[test]
+    fn the_last_imports_of_a_tenant_outlast_time_and_other_sessions() {
+        let (mut sessions, tenant) = (Sessions::default(), Arc::from("acme"));
+        let of_import = |id: usize, sequence| SessionKey { sequence, ..key(id, 1, 1) };
+        let mut import = |id: usize, sequence: u64, task: usize| {
+            let new = Unsettled { sequence, task: task as u64, checksum: 0 };
+            sessions.add(&tenant, &of_import(id, sequence), new, NOW, NEVER);
+        };
+        (0..=IMPORTS_MAX).for_each(|id| import(id, 1, id));
+        import(2, IMPORT_UNSETTLED_MAX + 1, 2 * IMPORTS_MAX);
+        let late = LeaseTime(1 << 50);
+        sessions.forget(Index(u64::MAX), 0);
+        sessions.tidy(late);
+        assert_eq!((sessions.next_end(), sessions.usage().count), (None, 0));
+        assert_eq!(sessions.find("acme", &of_import(0, 1), late), Ok(None));
+        assert!(matches!(sessions.find("acme", &of_import(1, 1), late), Ok(Some(_))));
+        assert_eq!(sessions.find("acme", &of_import(2, 1), late), Err(Rejection::SequenceSettled));
     }
 
     #[test]

@@ -56,6 +56,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.terms = row.terms;
         store.first_session_task = row.first_session_task;
         store.records_instances = row.records_instances;
+        store.signing_key = row.signing_key;
         store.is_conserving = row.is_conserving;
         store.sessions.forgotten = row.forgotten_sessions;
         store.paging_head = row.paging_head;

@@ -248,6 +248,7 @@ impl TaskStore {
             batches: None,
             first_session_task: self.first_session_task,
             records_instances: self.records_instances,
+            signing_key: self.signing_key,
             keeps_callbacks: false,
             is_conserving: self.is_conserving,
             forgotten_sessions: self.sessions.forgotten,

@@ -7,10 +7,11 @@
 
 use base::Index;
 
-use crate::state::sessions::Unsettled;
+use crate::state::sessions::{NEVER, Unsettled};
 use crate::task::idempotency::Duplicate;
 use crate::task::store::TaskStore;
 use crate::types::create::{Create, CreationKey};
+use crate::types::edition::Edition;
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
 use crate::types::session::{SessionKey, SessionUsage};
@@ -81,7 +82,8 @@ impl TaskStore {
     pub(super) fn add_to_session(&mut self, queue: u32, key: &SessionKey, checksum: u32, task: u64) {
         self.first_session_task.get_or_insert(task);
         let now = self.clocks.lease;
-        let ends = now + self.key_window(queue);
+        let is_import = key.is_import() && self.edition >= Edition::V7;
+        let ends = if is_import { NEVER } else { now + self.key_window(queue) };
         let new = Unsettled { sequence: key.sequence, task, checksum };
         self.sessions.add(&self.tasks.queue(queue).tenant, key, new, now, ends);
     }

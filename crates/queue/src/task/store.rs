@@ -48,6 +48,8 @@ pub(crate) struct TaskStore {
     pub(super) first_session_task: Option<u64>,
     /// Whether histories name the instances of workers.
     pub(super) records_instances: bool,
+    /// See [`crate::Op::OfferSigningKey`].
+    pub(super) signing_key: Option<[u8; 32]>,
     /// See [`crate::Op::Conserve`].
     pub(super) is_conserving: bool,
     /// See [`crate::Op::AllowPaging`].
@@ -108,6 +110,7 @@ impl TaskStore {
             parts: QueueParts::default(),
             first_session_task: None,
             records_instances: false,
+            signing_key: None,
             is_conserving: false,
             paging_head: None,
             edition: Edition::V5,
@@ -135,6 +138,15 @@ impl TaskStore {
         if self.edition >= Edition::V6 {
             self.fit_slices_to_settings();
         }
+    }
+
+    /// See [`crate::Op::OfferSigningKey`].
+    pub(crate) fn offer_signing_key(&mut self, key: [u8; 32]) {
+        self.signing_key.get_or_insert(key);
+    }
+
+    pub(crate) fn signing_key(&self) -> Option<[u8; 32]> {
+        self.signing_key
     }
 
     pub(crate) fn edition(&self) -> Edition {

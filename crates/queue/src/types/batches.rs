@@ -200,6 +200,15 @@ pub enum BatchOp<'a> {
         /// The number of the task in the batch.
         number: u32,
     },
+    /// Cancels a task that waits for other tasks. Its dependents follow their `ifFailed`.
+    CancelWaiting {
+        /// The tenant.
+        tenant: &'a str,
+        /// The batch.
+        id: BatchId,
+        /// The number of the task in the batch.
+        number: u32,
+    },
     /// Prepares tasks to run again, or runs one again.
     Rerun(Rerun<'a>),
     /// Lets a batch continue without a task that waits or has ended without completing.

@@ -221,6 +221,8 @@ pub enum Op<'a> {
     /// Records by how much the schedule clock may be behind, because the voters disagree about the time. Only leaders
     /// read it: see [`base::machine::StateMachine::time_doubt`].
     DoubtTime(Millis),
+    /// Stores the key from which the secrets of webhooks are derived, unless the shard has one.
+    OfferSigningKey([u8; 32]),
     /// Sets the schedule clock to that of the entry, even if that is earlier.
     ResetTime,
     /// Forgets up to 4,096 producer sessions, beginning with the one that was idle longest. From the first such
@@ -252,7 +254,13 @@ impl Op<'_> {
     pub fn edition(&self) -> Edition {
         match self {
             Op::Adopt(edition) => *edition,
-            Op::Discard(Discard { command: Some(_), .. }) | Op::Callback(CallbackOp::Remove(_)) => Edition::V7,
+            Op::Discard(Discard { command: Some(_), .. })
+            | Op::Callback(CallbackOp::Remove(_))
+            | Op::OfferSigningKey(_)
+            | Op::Edit(Edit { version: Some(_), .. })
+            | Op::Rewrite(Edit { version: Some(_), .. })
+            | Op::Schedule(ScheduleOp::Replace { .. })
+            | Op::Batch(BatchOp::CancelWaiting { .. }) => Edition::V7,
             _ => Edition::V6,
         }
     }
@@ -464,6 +472,8 @@ pub struct Edit<'a> {
     pub max_attempts: Option<u32>,
     /// The URL that receives a webhook when the task ends. May be empty.
     pub webhook: Option<&'a str>,
+    /// The [version](crate::TaskView::version) that the task must have.
+    pub version: Option<u64>,
 }
 
 /// Replaces the record of a dead task, for example to change its payload or its maximum number of attempts before a
@@ -572,6 +582,7 @@ impl Originator {
             | Op::AdoptRules { .. }
             | Op::CountOutage(_)
             | Op::DoubtTime(_)
+            | Op::OfferSigningKey(_)
             | Op::PostponeDeletion(_) => Actor::System,
         };
         Originator { actor, operation: None }

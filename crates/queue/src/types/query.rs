@@ -176,13 +176,6 @@ pub enum Query {
     BatchRow(BatchRow),
     /// Returns the task with this number in its batch, if it waits for room in a queue of this shard.
     HeldTask(BatchId, u32),
-    /// Counts the tasks of batches that wait for room.
-    HeldCount {
-        /// The tenant.
-        tenant: Arc<str>,
-        /// The queues. If empty, all queues of the tenant.
-        commands: Vec<Arc<str>>,
-    },
     /// Returns where the tasks of a batch's descendants wait for room.
     HeldBelow(BatchId),
     /// Returns the limit that leaves no room for a task in a queue.
@@ -213,6 +206,8 @@ pub enum Query {
     Differs(Arc<[u8]>),
     /// Returns whether the last entry has left due tasks for the next one.
     Overdue,
+    /// Returns the key of [`crate::Op::OfferSigningKey`].
+    SigningKey,
     /// Finds values.
     Values(ValuesOf),
     /// Reads a channel.
@@ -313,8 +308,6 @@ pub enum Answer {
     BatchRow(Option<Arc<[u8]>>),
     /// The encoded creation of a held task.
     HeldTask(Option<Arc<[u8]>>),
-    /// A number of held tasks.
-    HeldCount(u64),
     /// The queues in which tasks wait for room.
     Holds(Vec<Hold>),
     /// The limit that a queue or its tenant has reached.
@@ -339,6 +332,8 @@ pub enum Answer {
     Differs(Result<bool, Rejection>),
     /// Whether due tasks wait for the next entry.
     Overdue(bool),
+    /// The key of [`crate::Op::OfferSigningKey`], if the shard has one.
+    SigningKey(Option<[u8; 32]>),
     /// Values.
     Values(ValuePage),
     /// Messages of a channel.

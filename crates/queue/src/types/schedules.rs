@@ -140,6 +140,13 @@ pub enum ScheduleOp<'a> {
     Set(Box<SetSchedule<'a>>),
     /// The same, up to [`SCHEDULES_MAX`] and [`OF_TENANT_MAX`].
     SetAmongMany(Box<SetSchedule<'a>>),
+    /// Replaces a schedule if it has this [version](TaskSchedule::content_version). With 0, only creates one.
+    Replace {
+        /// The new schedule.
+        set: Box<SetSchedule<'a>>,
+        /// The version that the client has read.
+        version: u64,
+    },
     /// Pauses a schedule, or resumes it with the first slot after now.
     Pause {
         /// The schedule.
@@ -247,6 +254,12 @@ impl<S: Slots> Slots for Timetable<S> {
 }
 
 impl TaskSchedule {
+    /// Returns the version that clients see: a positive checksum of what they have set, which no run or pause changes.
+    pub fn content_version(&self) -> u64 {
+        let parts = [&*self.rule, self.missed.name(), &*self.request].map(str::as_bytes);
+        u64::from(parts.into_iter().chain([&*self.task]).fold(0, base::checksum::crc32c)) + 1
+    }
+
     /// Returns what identifies the schedule in its shard.
     pub fn id(&self) -> ScheduleName<'_> {
         ScheduleName { tenant: &self.tenant, command: &self.command, name: &self.name }
@@ -331,7 +344,9 @@ impl<'a> ScheduleOp<'a> {
     /// Returns the tenant that requests the operation. The server itself takes steps.
     pub(crate) fn tenant(&self) -> Option<&'a str> {
         match self {
-            ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) => Some(set.task.tenant),
+            ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) | ScheduleOp::Replace { set, .. } => {
+                Some(set.task.tenant)
+            }
             ScheduleOp::Pause { of, .. } | ScheduleOp::Remove(of) => Some(of.tenant),
             ScheduleOp::Step(_) => None,
         }

@@ -22,6 +22,15 @@ pub const UNSETTLED_MAX: usize = 1 << 20;
 /// Sequences are below this number, so that every language can count them.
 const SEQUENCE_END: u64 = 1 << 53;
 
+/// The start of the id of an import's session. A shard remembers such a session without a time limit.
+const IMPORT_MARK: [u8; 8] = *b"\0\0import";
+
+/// Maximum number of imports of a tenant that a shard remembers. Beyond it, it forgets the oldest.
+pub(crate) const IMPORTS_MAX: usize = 1_000;
+
+/// The floor of an import is less than this far below its highest sequence.
+pub(crate) const IMPORT_UNSETTLED_MAX: u64 = 100;
+
 const PREFIX: &str = "codeq-session:";
 
 /// The name of a session, unique in its tenant.
@@ -60,6 +69,11 @@ impl SessionKey {
         let (sequence, floor) = numbers.strip_prefix(':')?.split_once(':')?;
         let key = SessionKey { session: session_id(session)?, sequence: number(sequence)?, floor: number(floor)? };
         key.is_valid().then_some(key)
+    }
+
+    /// Returns whether the session is that of an import.
+    pub fn is_import(&self) -> bool {
+        self.session.starts_with(&IMPORT_MARK)
     }
 
     /// Returns whether the sequence and the floor are in their ranges.

@@ -61,6 +61,15 @@ pub struct TaskView {
 }
 
 impl TaskView {
+    /// Returns a positive number that changes with the task. It needs no payload, which may be only on disk.
+    pub fn version(&self) -> u64 {
+        let TaskView { state, priority, attempts, max_attempts, updated_at, ended_at, webhook, .. } = self;
+        let ended_at = ended_at.unwrap_or_default();
+        let text =
+            format!("{} {priority} {attempts} {max_attempts} {} {} {webhook}", state.name(), updated_at.0, ended_at.0);
+        u64::from(base::checksum::crc32c(0, text.as_bytes())) + 1
+    }
+
     /// Returns the type and the stack trace of `error`. They are empty unless its worker reported them.
     pub fn error_details(&self) -> ErrorDetails<'_> {
         TaskMetadata::error_details(self.options.as_deref())

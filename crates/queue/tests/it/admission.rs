@@ -212,8 +212,16 @@ fn only_a_larger_payload_needs_room() {
     let mut shard = Shard::new(0);
     let (tenant, task) = ("acme", create(&mut shard, 1).key);
     shard.apply(&Op::SetStorageQuota { tenant, bytes: Some(1) });
-    let edit =
-        |payload| Edit { tenant, task, priority: None, schedule: None, payload, max_attempts: None, webhook: None };
+    let edit = |payload| Edit {
+        version: None,
+        tenant,
+        task,
+        priority: None,
+        schedule: None,
+        payload,
+        max_attempts: None,
+        webhook: None,
+    };
     assert_eq!(refusal(&shard, &Op::Edit(edit(Some(b"4321")))), None);
     let refused = Some(Outcome::Rejected(Rejection::StorageQuota { most: 1 }));
     assert_eq!(refusal(&shard, &Op::Edit(edit(Some(b"12345")))), refused);

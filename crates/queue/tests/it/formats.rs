@@ -220,11 +220,16 @@ fn is_the_servers(op: &Op<'_>) -> bool {
     match op {
         Op::Callback(op) => !matches!(op, CallbackOp::Resend(_)),
         Op::Schedule(op) => matches!(op, ScheduleOp::Step(_)),
-        Op::Batch(op) => {
-            !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. } | BatchOp::Rerun(_) | BatchOp::Skip { .. })
-        }
+        Op::Batch(op) => !matches!(
+            op,
+            BatchOp::Add(_)
+                | BatchOp::Cancel { .. }
+                | BatchOp::Rerun(_)
+                | BatchOp::Skip { .. }
+                | BatchOp::CancelWaiting { .. }
+        ),
         Op::ForgetSessions { .. } | Op::AllowPaging { .. } | Op::AdoptRules { .. } | Op::Adopt(_) => true,
-        Op::CountOutage(_) | Op::DoubtTime(_) => true,
+        Op::CountOutage(_) | Op::DoubtTime(_) | Op::OfferSigningKey(_) => true,
         _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
 }
@@ -301,6 +306,7 @@ fn operations() {
         Op::Pause { tenant: "acme", command: "mail", length: None, reason: "", by: "" },
         Op::Resume { tenant: "acme", command: "mail" },
         Op::Edit(Edit {
+            version: None,
             tenant: "acme",
             task: TaskKey(300),
             priority: Some(9),
@@ -310,6 +316,7 @@ fn operations() {
             webhook: Some(""),
         }),
         Op::Edit(Edit {
+            version: None,
             tenant: "acme",
             task: TaskKey(300),
             priority: None,
@@ -476,6 +483,7 @@ fn operations() {
         Op::ForgetSessions { idle_since: Index(300), keep: 7 },
         Op::Readmit(redrive),
         Op::Rewrite(Edit {
+            version: None,
             tenant: "acme",
             task: TaskKey(300),
             priority: None,
@@ -552,6 +560,28 @@ fn operations() {
         })),
         Op::AdoptRules { is_from_0_4: true },
         Op::Adopt(queue::Edition::V7),
+        Op::OfferSigningKey([7; 32]),
+        Op::Edit(Edit {
+            tenant: "acme",
+            task: TaskKey(300),
+            priority: Some(1),
+            schedule: None,
+            payload: None,
+            max_attempts: None,
+            webhook: None,
+            version: Some(300),
+        }),
+        Op::Batch(BatchOp::CancelWaiting { tenant: "acme", id: [7; 16], number: 300 }),
+        Op::Schedule(ScheduleOp::Replace {
+            set: Box::new(SetSchedule {
+                name: "hourly",
+                rule: "{}",
+                missed: Missed::Once,
+                request: "{}",
+                task: mail(),
+            }),
+            version: 300,
+        }),
         Op::Discard(Discard {
             tenant: "acme",
             task: TaskKey(300),

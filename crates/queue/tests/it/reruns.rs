@@ -405,8 +405,16 @@ fn a_revision_survives_a_restart() {
     shard.apply(&Op::Cancel { tenant: "acme", task: key, reason: "", force: true });
     redrive(&mut shard, parent.task.id);
     let payload = Some(b"2".as_slice());
-    let edit =
-        Edit { tenant: "acme", task: key, priority: None, schedule: None, payload, max_attempts: None, webhook: None };
+    let edit = Edit {
+        version: None,
+        tenant: "acme",
+        task: key,
+        priority: None,
+        schedule: None,
+        payload,
+        max_attempts: None,
+        webhook: None,
+    };
     shard.apply(&Op::Rewrite(edit));
     shard.restart();
     let parent = claim(&mut shard, "w").unwrap();

@@ -360,6 +360,7 @@ impl Script {
             _ => return Err("delay or at, not both".into()),
         };
         let edit = Edit {
+            version: None,
             tenant: args.take_key("tenant").unwrap_or("acme"),
             task,
             priority: args.take_key("priority").map(str::parse).transpose()?,

@@ -35,7 +35,6 @@ async fn start(further_producers: &[Value]) -> Running {
         settings_with_tokens(Some(&json!({"tokens": producers}).to_string()), Some(&workers.to_string()));
     settings.auth.allow_producer_as_worker = true;
     settings.http.trusts_role_header = true;
-    settings.metrics_need_token = true;
     Running::start(settings).await
 }
 

@@ -14,7 +14,7 @@ pub(crate) async fn claim(client: &Client, command: &str) -> Option<Value> {
 }
 
 /// Creates `count` dead tasks, with the errors `timeout` and `refused` in turn.
-async fn dead(client: &Client, command: &str, count: usize) -> Vec<String> {
+pub(crate) async fn dead(client: &Client, command: &str, count: usize) -> Vec<String> {
     let mut ids = Vec::new();
     for number in 0..count {
         let key = format!("{command}-{number}");

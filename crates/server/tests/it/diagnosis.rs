@@ -117,7 +117,7 @@ async fn tasks_are_found_by_payload_and_by_short_id() {
     server.stop().await;
 }
 
-/// Goal: no route shows an observer a payload, a result or saved state. A viewer reads them.
+/// Goal: no route shows an observer a payload, a result, saved state or the text of an error. A viewer reads them.
 #[tokio::test]
 async fn an_observer_sees_no_payloads() {
     let role = |name: &'static str| (name, "acme", &[][..], &[][..], json!({"role": name}));
@@ -133,19 +133,30 @@ async fn an_observer_sees_no_payloads() {
     report(&admin, &running, "save", json!({"state": {"card": "secret"}})).await.expect(200);
     let schedule = br#"{"intervalSeconds": 3600, "task": {"payload": "secret"}}"#;
     admin.send("PUT", "/v1/codeq/schedules/later/hourly", Some(schedule)).await.expect(201);
+    let dead = admin.create(json!({"command": "pay", "payload": 1, "maxAttempts": 1})).await;
+    let error = json!({"reason": "no secret", "errorType": "Declined", "errorStack": "at secret"});
+    report(&admin, &claim(&admin, "").await, "nack", error).await.expect(200);
 
     let list = "tasks?consistency=linearizable&wait=30s&include=payload,result,preview";
     let search = json!({"filter": {"payloadContains": "secret"}, "dryRun": true});
     let operation =
         format!("operations/{}", text(&admin.post("/dlq/redrive", search).await.expect(202), "operationId"));
     let task = format!("tasks/{}", text(&running, "id"));
-    for path in [list, &task, "schedules", "schedules/later/hourly", &operation, "operations"] {
+    let of_errors = ["dlq", "dlq/groups", &format!("tasks/{dead}"), &format!("tasks/{dead}/history")];
+    for path in [list, &task, "schedules", "schedules/later/hourly", &operation, "operations"].iter().chain(&of_errors)
+    {
         let path = format!("/v1/codeq/{path}");
         assert!(viewer.get(&path).await.expect(200).to_string().contains("secret"), "{path}");
         assert!(!observer.get(&path).await.expect(200).to_string().contains("secret"), "{path}");
     }
     assert_eq!(read(&observer, text(&running, "id"), "").await["redacted"], true);
-    for path in ["tasks?payloadContains=secret", "dlq?payloadField=a:b", "dlq/groups?payloadContains=secret"] {
+    assert_eq!(read(&observer, &dead, "").await["errorType"], "Declined");
+    for path in [
+        "tasks?payloadContains=secret",
+        "dlq?errorContains=secret",
+        "dlq?payloadField=a:b",
+        "dlq/groups?payloadContains=secret",
+    ] {
         observer.get(&format!("/v1/codeq/{path}")).await.problem(403, "payloads_hidden");
     }
     viewer.post("/tasks/claim", json!({"commands": ["pay"]})).await.problem(403, "read_only_token");

@@ -85,7 +85,7 @@ impl Scene {
         }
         auth["issuers"] = json!([keys.config("/keys", &json!({"rules": rules, "clockSkew": "0s"}))]);
         let mut settings = settings_of(&json!({"auth": auth}).to_string());
-        (settings.metrics_need_token, settings.dashboard.streams_max) = (true, 10_000);
+        settings.dashboard.streams_max = 10_000;
         settings.webhooks.targets = Targets::parse("127.0.0.0/8").expect("a network");
         let receiver = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let scene = Scene { server: Running::start(settings).await, key, _keys: keys, receiver };

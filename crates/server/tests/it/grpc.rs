@@ -492,9 +492,7 @@ async fn a_stream_can_end_with_its_token() {
     let keys = KeyServer::start(&[&key]).await;
     let tokens = provider("jwks", &keys.config("/keys", &json!({"algorithms": ["ES256"]})).to_string());
     let auth = AuthSettings { producer: Some(tokens.clone()), worker: Some(tokens), ..AuthSettings::default() };
-    let mut own = Settings { auth, ..settings() };
-    own.grpc.enforce_token_expiry = true;
-    let server = Running::start(own).await;
+    let server = Running::start(Settings { auth, ..settings() }).await;
     // Tokens are accepted for a minute after their expiry time.
     let claims = json!({"scope": "codeq:claim", "eventTypes": ["*"], "exp": now() - 55});
     let token = &*key.token(&claims);

@@ -18,6 +18,7 @@ mod children;
 mod choices;
 mod client;
 mod collector;
+mod confirmed;
 mod damage;
 mod dashboard;
 mod diagnosis;

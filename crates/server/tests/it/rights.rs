@@ -236,6 +236,13 @@ pub(crate) fn reads_values(route: &str) -> bool {
     ["/values/read", "/values/members", "/channels/read"].iter().any(|end| route.ends_with(end))
 }
 
+/// Whether a route of administrators is also open to applications.
+fn controls(route: &str) -> bool {
+    ["/redrive", "/retry", "/rerun", "/skip", "/cancel", "/pause", "/resume", "/stop"]
+        .iter()
+        .any(|end| route.ends_with(end))
+}
+
 /// Returns the word for one route. Some words in the tables of rights allow only a part of their group.
 fn word_for<'a>(word: &'a str, route: &str) -> &'a str {
     let path = route.strip_prefix("GET /v1/codeq/");
@@ -247,6 +254,7 @@ fn word_for<'a>(word: &'a str, route: &str) -> &'a str {
         "cluster" => (is_of_cluster, "tenant"),
         "lists" => (is_of_cluster || spans_tenants, "tenant"),
         "reads" => (route.starts_with("GET "), "reader"),
+        "control" => (route.starts_with("GET ") || controls(route), "admin"),
         "values" => (reads_values(route), "reader"),
         "nothing" => (false, if reads_values(route) { "hidden" } else { "reader" }),
         "outside" => (false, if reads_values(route) { "role" } else { "tenant" }),
@@ -363,7 +371,7 @@ async fn each_token_has_its_rights() {
         ..AuthSettings::default()
     };
     let (_folder, roles) = token_file();
-    let settings = Settings { metrics_need_token: true, auth, ..settings() };
+    let settings = Settings { auth, ..settings() };
     let server = Running::start(with_roles(&roles, settings)).await;
     let [issued, expired, torn] = [
         json!({"scope": "codeq:claim", "eventTypes": ["*"], "role": "admin"}),
@@ -384,27 +392,27 @@ async fn each_token_has_its_rights() {
         ("no-tenant",         "tenant  unknown unknown unknown unknown unknown unknown tenant  tenant  tenant  tenant  \
                                tenant  tenant  tenant"),
         ("producer",          "+       unknown unknown unknown unknown unknown unknown +       admin   role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("tenant-admin",      "+       unknown unknown unknown unknown unknown unknown +       +       role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("tenant-viewer",     "values  unknown unknown unknown unknown unknown unknown +       reads   role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("observer",          "nothing unknown unknown unknown unknown unknown unknown outline reads   role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("admin-by-scope",    "+       unknown unknown unknown unknown unknown unknown +       +       role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("worker",            "unknown +       +       +       +       +       +       +       unknown role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("claimer",           "unknown +       scope   scope   scope   scope   scope   +       unknown role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("reporter",          "unknown scope   scope   scope   +       +       scope   +       unknown role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("no-queues",         "unknown claims  claims  claims  claims  claims  claims  unknown unknown unknown unknown \
                                unknown unknown unknown"),
         ("no-scopes",         "unknown claims  claims  claims  claims  claims  claims  +       unknown role    role    \
-                               role    role    +"),
+                               role    role    role"),
         (&*issued,            "+       +       scope   scope   scope   scope   scope   +       +       role    role    \
-                               role    role    +"),
+                               role    role    role"),
         ("operator-by-claim", "+       unknown unknown unknown unknown unknown unknown +       +       +       +       \
                                +       role    +"),
         ("operator-by-scope", "+       unknown unknown unknown unknown unknown unknown +       +       +       +       \
@@ -445,17 +453,18 @@ async fn each_role_of_a_rule_has_its_rights() {
         rules.push(json!({"when": {"groups": format!("cluster-{role}")}, "clusterRole": role}));
     }
     let file = json!({"auth": {"issuers": [keys.config("/keys", &json!({"rules": rules}))]}});
-    let server = Running::start(Settings { metrics_need_token: true, ..settings_of(&file.to_string()) }).await;
+    let server = Running::start(settings_of(&file.to_string())).await;
     // The columns: create, the six of workers, read, admin, viewer, join, operate, root, metrics.
     #[rustfmt::skip]
     let rows = [
         ("none",                    "no-role", "no-role", "no-role no-role no-role no-role no-role no-role no-role"),
-        ("producer",                "+",       "claims",  "+       admin   role    role    role    role    +"),
-        ("worker",                  "no-role", "+",       "+       admin   role    role    role    role    +"),
-        ("producer worker",         "+",       "+",       "+       admin   role    role    role    role    +"),
-        ("admin",                   "+",       "claims",  "+       +       role    role    role    role    +"),
-        ("viewer",                  "values",  "claims",  "+       reads   role    role    role    role    +"),
-        ("observer",                "nothing", "claims",  "outline reads   role    role    role    role    +"),
+        ("producer",                "+",       "claims",  "+       admin   role    role    role    role    role"),
+        ("worker",                  "no-role", "+",       "+       admin   role    role    role    role    role"),
+        ("producer worker",         "+",       "+",       "+       admin   role    role    role    role    role"),
+        ("application",             "+",       "claims",  "+       control role    role    role    role    role"),
+        ("admin",                   "+",       "claims",  "+       +       role    role    role    role    role"),
+        ("viewer",                  "values",  "claims",  "+       reads   role    role    role    role    role"),
+        ("observer",                "nothing", "claims",  "outline reads   role    role    role    role    role"),
         ("observer cluster-viewer", "nothing", "claims",  "outline reads   +       role    role    role    +"),
         ("cluster-metrics",         "outside", "claims",  "role    admin   role    role    role    role    +"),
         ("cluster-join",            "outside", "claims",  "role    admin   role    +       role    role    +"),
@@ -472,30 +481,6 @@ async fn each_role_of_a_rule_has_its_rights() {
         check(&client, &format!("{create} {} {others}", [work; 6].join(" "))).await;
     }
     server.stop().await;
-}
-
-/// Goal: the metrics name the queues of other tenants only to a token with a cluster role.
-#[tokio::test]
-async fn metrics_show_only_the_queues_of_the_tenant() {
-    let rows = [
-        ("one", "acme", &[][..], &[][..], json!({})),
-        ("two", "other", &[], &[], json!({})),
-        ("scraper", "ops", &[], &[], json!({"clusterRole": "metrics"})),
-    ];
-    for metrics_by_tenant in [false, true] {
-        let auth = AuthSettings { producer: Some(provider("multi", &tokens(&rows, &[]))), ..AuthSettings::default() };
-        let server = Running::start(Settings { auth, metrics_need_token: true, metrics_by_tenant, ..settings() }).await;
-        for (token, command) in [("one", "mail"), ("two", "mail"), ("two", "secret")] {
-            server.with_token(token).create(json!({"command": command, "payload": 1})).await;
-        }
-        for (token, sees_all) in [("one", false), ("scraper", true)] {
-            let page = server.with_token(token).get("/metrics").await.text();
-            assert!(page.contains("command=\"mail\"") && page.contains("codeq_build_info{"), "{page}");
-            assert_eq!(page.contains("command=\"secret\""), sees_all, "{page}");
-            assert_eq!(page.contains("tenant=\"other\""), sees_all && metrics_by_tenant, "{page}");
-        }
-        server.stop().await;
-    }
 }
 
 /// Goal: only operators act in another tenant than their own, by a header or by a parameter. The owner of the data

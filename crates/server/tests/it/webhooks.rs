@@ -577,3 +577,23 @@ async fn each_tenant_has_its_own_secret() {
     }
     server.stop().await;
 }
+
+/// Goal: without any secret in the settings, each tenant has one, which outlasts a restart.
+#[tokio::test]
+async fn the_cluster_generates_its_key() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut settings = with_loopback(settings_in(directory.path()));
+    settings.webhooks.secrets = Secrets::default();
+    let (mut receiver, mut calls) = (Receiver::start(&[204]).await, Vec::new());
+    for _ in 0..2 {
+        let server = with_tenants(settings.clone()).await;
+        let id = cancelled(&server.with_token("acme"), &receiver.url).await;
+        calls.push(receiver.call().await);
+        until_noted(&server.with_token("acme"), &id, "webhook_delivered", 1).await;
+        for tenant in ["acme", "other"] {
+            let shown = server.with_token(tenant).post("/webhooks/secret", json!({})).await.expect(200);
+            assert!(calls.iter().all(|call| call.is_signed_with(text(&shown, "secret")) == (tenant == "acme")));
+        }
+        server.stop().await;
+    }
+}

@@ -125,7 +125,7 @@ pub(super) struct Item<'a> {
 impl Item<'_> {
     /// Returns the task with the size of its texts.
     pub(super) async fn member(self, caller: Caller<'_>, query: &MemberQuery) -> ApiResult<(BatchMember, usize)> {
-        let error = self.error().await?;
+        let error = self.error().await?.filter(|_| caller.principal.may(Action::ReadPayloads));
         let mut member = BatchMember { error, ..part_to_api(self.part) };
         if query.with_payload && self.part.child.is_none() {
             let definition = self.definition().await?;

@@ -65,6 +65,11 @@ impl Conditions {
         Ok(conditions)
     }
 
+    /// Returns the values of a condition.
+    pub(super) fn values_of(&self, wanted: &str) -> impl Iterator<Item = &str> {
+        self.pairs.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    }
+
     /// Returns the names of the conditions that have a value.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.pairs.iter().map(|(name, _)| name.as_str())

@@ -2,11 +2,13 @@
 
 mod cleanup;
 mod conditions;
-mod held;
+mod notes;
 mod parts;
 pub mod request;
 mod service;
 pub(crate) mod values;
+mod waiting;
 
+pub use notes::Notes;
 pub use parts::operation_to_api;
 pub use service::{Bulk, NewOperation, OperationFilter, StateChange};

@@ -12,6 +12,7 @@ use queue::bulk::{BulkDetails, BulkId, BulkState, Hold, Operation, SAMPLES_MAX, 
 use serde_json::value::to_raw_value;
 use serde_json::{Map, Value};
 
+use crate::bulk::notes::Notes;
 use crate::reading::Observed;
 use crate::shards::Shards;
 use crate::{queries, wire};
@@ -20,6 +21,8 @@ use crate::{queries, wire};
 pub(super) struct Whole {
     pub(super) sum: Operation,
     pub(super) parts: Vec<(ShardId, BulkState)>,
+    /// See [`Notes::counted`].
+    pub(super) counted: BTreeMap<u16, (u64, u64)>,
 }
 
 /// Reads all operations of a tenant.
@@ -36,7 +39,10 @@ pub(super) async fn read_all(
         for part in parts {
             match all.value.get_mut(&part.id) {
                 Some(whole) => whole.add(shard, part),
-                None => drop(all.value.insert(part.id, Whole { parts: vec![(shard, part.state)], sum: part })),
+                None => {
+                    let counted = [(shard.0, (part.begun.0, part.processed))].into();
+                    all.value.insert(part.id, Whole { parts: vec![(shard, part.state)], counted, sum: part });
+                }
             }
         }
     }
@@ -47,6 +53,7 @@ impl Whole {
     fn add(&mut self, shard: ShardId, part: Operation) {
         use BulkState::{Failed, Running, Stopped, Succeeded};
         self.parts.push((shard, part.state));
+        self.counted.insert(shard.0, (part.begun.0, part.processed));
         let sum = &mut self.sum;
         let states = [sum.state, part.state];
         sum.state = *[Running, Stopped, Failed].iter().find(|state| states.contains(state)).unwrap_or(&Succeeded);
@@ -70,28 +77,29 @@ impl Whole {
 
 /// Returns an operation as the API shows it to a client that may read payloads, or may not.
 pub fn operation_to_api(operation: &Operation, principal: &Principal) -> resources::Operation {
-    let request = if principal.may_in_all(Action::ReadPayloads) {
-        serde_json::from_slice(&operation.request)
-    } else {
-        serde_json::from_slice(&operation.request).and_then(|request| to_raw_value(&without_payloads(request)))
-    };
     // The request was valid JSON when it arrived, or it was empty.
-    let request = request.or_else(|_| serde_json::from_str("{}"));
+    let mut request = serde_json::from_slice(&operation.request).unwrap_or_else(|_| Value::Object(Map::new()));
+    let Notes { waiting, .. } = Notes::take(&mut request);
+    if !principal.may_in_all(Action::ReadPayloads) {
+        hide_payloads(&mut request);
+    }
     let BulkDetails { skipped_by, in_batches, held_by } = operation.details.as_deref().cloned().unwrap_or_default();
     let held_by = held_by.into_iter().filter(|_| operation.state == BulkState::Running);
     resources::Operation {
         operation_id: operation_text(&operation.id),
         kind: operation.kind.name(),
         state: operation.state.name(),
-        request: request.expect("an empty object is JSON"),
+        tenant_id: operation.tenant.to_string(),
+        commands: operation.commands.iter().map(ToString::to_string).collect(),
+        request: to_raw_value(&request).expect("it was JSON"),
         dry_run: operation.dry_run,
-        processed: operation.processed,
-        changed: operation.changed,
+        processed: operation.processed + waiting,
+        changed: operation.changed + waiting,
         skipped: operation.skipped,
         skipped_by,
-        in_batches: (in_batches > 0).then_some(in_batches),
+        in_batches: Some(in_batches + waiting).filter(|count| *count > 0),
         held_by: held_by.map(|Hold { command, limit }| resources::OperationHold { command, limit }).collect(),
-        estimated_total: operation.estimated_total,
+        estimated_total: operation.estimated_total.map(|total| total + waiting),
         sample_ids: operation.dry_run.then(|| operation.samples.iter().map(ToString::to_string).collect()),
         started_at: wire::time(operation.started_at),
         updated_at: wire::time(operation.updated_at),
@@ -101,11 +109,12 @@ pub fn operation_to_api(operation: &Operation, principal: &Principal) -> resourc
     }
 }
 
-/// Hides the values for which a request searches payloads. A request can spell their names in another letter case.
-fn without_payloads(mut request: Map<String, Value>) -> Map<String, Value> {
-    let conditions = request.values_mut().filter_map(Value::as_object_mut).flatten();
-    for (_, value) in conditions.filter(|(name, _)| name.to_ascii_lowercase().starts_with("payload")) {
-        *value = "(hidden)".into();
+/// Hides the values for which a request searches payloads or errors. It can spell their names in another letter case.
+fn hide_payloads(request: &mut Value) {
+    let objects = request.as_object_mut().into_iter().flat_map(Map::values_mut).filter_map(Value::as_object_mut);
+    for (name, value) in objects.flatten() {
+        if ["payload", "error"].iter().any(|start| name.to_ascii_lowercase().starts_with(start)) {
+            *value = "(hidden)".into();
+        }
     }
-    request
 }

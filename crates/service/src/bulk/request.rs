@@ -1,6 +1,5 @@
 //! Reads the request of an operation on many tasks. The leader reads the stored request again to run it.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -19,12 +18,14 @@ use serde_json::{Map, Value};
 
 use crate::batches::choices::when_full;
 use crate::bulk::conditions::{Conditions, check_values};
+use crate::bulk::notes::Notes;
+use crate::bulk::waiting::Covered;
 use crate::error::invalid_body;
 use crate::filter::FilterBuilder;
 use crate::tasks::{clears_saved, keeps_attempts};
 
-/// Default rate of redrives and cancellations, in tasks per second. They cause work for workers and webhooks. A purge
-/// causes none, so it runs at the maximum rate.
+/// Default rate of redrives, in tasks per second. A purge or a cancellation competes with the workers for its tasks, so
+/// it runs at the maximum rate.
 const RATE_DEFAULT: u64 = 100;
 
 /// Maximum size of a request in bytes. Limited because the request is stored with the operation.
@@ -33,8 +34,11 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The states of the tasks that a redrive can take.
 const REDRIVE_STATES: [State; 4] = [State::Dead, State::Failed, State::Cancelled, State::Delayed];
 
+/// The state of a task that waits in its batch.
+const WAITING: &str = "WAITING";
+
 /// The fields whose absence makes an operation change more tasks.
-const NARROWING: [&str; 3] = ["filter", "states", "dryRun"];
+const NARROWING: [&str; 4] = ["filter", "states", "dryRun", "dryRunId"];
 
 /// A parsed request.
 #[derive(Debug)]
@@ -44,6 +48,10 @@ pub(super) struct Request {
     pub(super) takes_all: bool,
     /// The name of a condition with an empty list, because of which the request selects no task.
     pub(super) empty_list: Option<String>,
+    /// The tasks of batches that it covers, although they have not entered their queues.
+    pub(super) waiting: Covered,
+    /// The dry run that bounds it.
+    pub(super) dry_run_id: Option<String>,
     /// The field `all` of a purge of dead letters.
     all: bool,
 }
@@ -71,7 +79,9 @@ pub fn plan_of(operation: &Operation, rate_max: u64) -> ApiResult<Plan> {
     let command = commands.first().filter(|_| *kind == BulkKind::QueuePurge).map(|command| &**command);
     let bounds =
         Bounds { names: Names::Any, rate_max: u64::MAX, default_rate_max: rate_max, delay_max: Millis(u64::MAX) };
-    let plan = Scope { kind: *kind, tenant, command, bounds: &bounds }.read(&parse_object(request)?)?.plan;
+    let mut request = parse_object(request)?;
+    Notes::take(&mut request);
+    let plan = Scope { kind: *kind, tenant, command, bounds: &bounds }.read(&request)?.plan;
     Ok(Plan { is_checked: operation.details.is_some(), ..plan })
 }
 
@@ -84,6 +94,9 @@ impl Request {
         json: &[u8],
         bounds: &Bounds,
     ) -> ApiResult<Request> {
+        if json.len() > REQUEST_BYTES_MAX {
+            return Err(invalid_body(format!("the request exceeds {REQUEST_BYTES_MAX} bytes")));
+        }
         let request = Scope { kind, tenant, command, bounds }.read(&parse_new(json)?)?;
         let deletes_everything = kind == BulkKind::DeadPurge && request.takes_all && request.plan.commands().is_empty();
         if request.all && !request.takes_all {
@@ -99,13 +112,13 @@ impl Request {
 }
 
 /// Returns the text of a checked request as it is stored with its operation.
-pub(super) fn to_store(json: &[u8]) -> ApiResult<Cow<'_, [u8]>> {
+pub(super) fn to_store(json: &[u8], notes: &Notes) -> ApiResult<Vec<u8>> {
     let mut request = parse_object(json)?;
     let fields = request.as_object_mut().expect("it was parsed as an object");
     // The field selects nothing, and a leader of 0.6 would fail the operation because of it.
-    let count = fields.len();
     fields.retain(|name, _| !name.eq_ignore_ascii_case("all"));
-    Ok(if fields.len() == count { json.into() } else { request.to_string().into_bytes().into() })
+    notes.add_to(&mut request);
+    Ok(request.to_string().into_bytes())
 }
 
 /// What is known of an operation before its body is read.
@@ -130,7 +143,7 @@ impl Scope<'_> {
 
     fn redrive(&self, body: RedriveMany<'_>) -> ApiResult<Request> {
         check_names(&body, body.unknown.as_ref())?;
-        let mut request = self.request(body.filter, body.rate, body.dry_run)?;
+        let mut request = self.request(body.filter, body.rate, body.dry_run, body.dry_run_id)?;
         if let Some(Lenient(names)) = body.states {
             let detail = "states must be one or more of DEAD, FAILED, CANCELLED and DELAYED";
             let states = states_of(names, &REDRIVE_STATES).ok_or_else(|| bad("states", detail))?;
@@ -153,18 +166,20 @@ impl Scope<'_> {
 
     fn purge_dead(&self, body: PurgeDead<'_>) -> ApiResult<Request> {
         check_names(&body, body.unknown.as_ref())?;
-        let request = self.request(body.filter, body.rate, body.dry_run)?;
+        let request = self.request(body.filter, body.rate, body.dry_run, body.dry_run_id)?;
         check_confirmed(&request.plan, body.confirm, "purge")?;
         Ok(Request { all: flag("all", body.all)?, ..request })
     }
 
     fn purge_queue(&self, body: PurgeQueue<'_>) -> ApiResult<Request> {
         check_names(&body, body.unknown.as_ref())?;
-        let mut request = self.request(body.filter, body.rate, body.dry_run)?;
+        let mut request = self.request(body.filter, body.rate, body.dry_run, body.dry_run_id)?;
         if let Some(Lenient(names)) = body.states {
             let states = states_of(names, self.kind.states());
             let states = states.ok_or_else(|| bad("states", "states must be a list of READY, DELAYED or both"))?;
             request.takes_all &= states == request.plan.filter.states;
+            request.waiting =
+                if states.contains(&State::Ready) { request.waiting.min(Covered::Held) } else { Covered::None };
             request.plan.filter.states = states;
         }
         check_confirmed(&request.plan, body.confirm, self.command.unwrap_or_default())?;
@@ -173,23 +188,41 @@ impl Scope<'_> {
 
     fn cancel(&self, body: CancelMany<'_>) -> ApiResult<Request> {
         check_names(&body, body.unknown.as_ref())?;
-        let mut request = self.request(body.filter, body.rate, body.dry_run)?;
+        let mut request = self.request(body.filter, body.rate, body.dry_run, body.dry_run_id)?;
         request.plan.reason = text("reason", body.reason)?.unwrap_or_default();
         request.plan.force = flag("force", body.force)?;
         Ok(request)
     }
 
     /// Reads the fields that all kinds have.
-    fn request(&self, filter: Field<Map<String, Value>>, rate: Field<u64>, dry_run: Field<bool>) -> ApiResult<Request> {
+    fn request(
+        &self,
+        filter: Field<Map<String, Value>>,
+        rate: Field<u64>,
+        dry_run: Field<bool>,
+        dry_run_id: Field<String>,
+    ) -> ApiResult<Request> {
         let dry_run = flag("dryRun", dry_run)?;
         let rate = number("ratePerSecond", rate, 1..=self.bounds.rate_max)?;
         let conditions = Conditions::read(typed("filter", filter, "filter must be an object")?.unwrap_or_default())?;
         self.check_conditions(&conditions)?;
         let mut filter = FilterBuilder::new(self.tenant, self.bounds.names);
-        conditions.pairs.iter().try_for_each(|(name, value)| filter.add(name, value))?;
+        let states: Vec<&str> = conditions.values_of("state").collect();
+        // A filter has a waiting task as a ready one.
+        let for_filter =
+            |name: &str, value| if (name, value) == ("state", WAITING) { State::Ready.name() } else { value };
+        conditions.pairs.iter().try_for_each(|(name, value)| filter.add(name, for_filter(name, value)))?;
         self.command.iter().try_for_each(|command| filter.add("command", command))?;
         let mut filter = filter.finish()?;
         filter.states.retain(|state| self.kind.states().contains(state));
+        let waiting = match filter.states.contains(&State::Ready) && conditions.empty_list.is_none() {
+            true if states.is_empty() || states.contains(&WAITING) => Covered::All,
+            true => Covered::Held,
+            false => Covered::None,
+        };
+        if states.contains(&WAITING) && !states.contains(&State::Ready.name()) {
+            filter.states.remove(&State::Ready);
+        }
         if conditions.empty_list.is_some() {
             filter.ids = Some(BTreeSet::new());
         }
@@ -208,13 +241,14 @@ impl Scope<'_> {
             is_checked: true,
         };
         let takes_all = conditions.empty_list.is_none() && conditions.names().all(|name| name == "command");
-        Ok(Request { plan, takes_all, empty_list: conditions.empty_list, all: false })
+        let dry_run_id = text("dryRunId", dry_run_id)?;
+        Ok(Request { plan, takes_all, empty_list: conditions.empty_list, waiting, dry_run_id, all: false })
     }
 
     fn default_rate(&self) -> u64 {
         match self.kind {
-            BulkKind::DeadPurge | BulkKind::QueuePurge => self.bounds.default_rate_max,
-            BulkKind::DeadRedrive | BulkKind::Cancel => RATE_DEFAULT.min(self.bounds.default_rate_max),
+            BulkKind::DeadPurge | BulkKind::QueuePurge | BulkKind::Cancel => self.bounds.default_rate_max,
+            BulkKind::DeadRedrive => RATE_DEFAULT.min(self.bounds.default_rate_max),
         }
     }
 
@@ -304,9 +338,6 @@ fn parse_new(json: &[u8]) -> ApiResult<Value> {
 
 /// Parses a JSON object. An empty text and `null` count as an object without fields.
 fn parse_object(json: &[u8]) -> ApiResult<Value> {
-    if json.len() > REQUEST_BYTES_MAX {
-        return Err(invalid_body(format!("the request exceeds {REQUEST_BYTES_MAX} bytes")));
-    }
     let is_blank = json.iter().all(u8::is_ascii_whitespace);
     let object: Option<Map<_, _>> = if is_blank { None } else { serde_json::from_slice(json).map_err(malformed)? };
     // Names have any letter case. A route that adds to the filter must find it, or it would replace the conditions.
@@ -424,7 +455,7 @@ mod tests {
     fn a_stored_purge_needs_no_field_all() {
         let json = r#"{"All": true, "confirm": "purge"}"#;
         read(BulkKind::DeadPurge, None, json).expect("it is valid");
-        assert_eq!(&*to_store(json.as_bytes()).expect("it is valid"), br#"{"confirm":"purge"}"#);
+        assert_eq!(&*to_store(json.as_bytes(), &Notes::default()).expect("it is valid"), br#"{"confirm":"purge"}"#);
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Starts, reads, stops and resumes operations.
 
-use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,18 +7,21 @@ use std::sync::Arc;
 use api::v1::CleanupBody;
 use api::v1::resources::{self, CleanedUp, OperationPage};
 use api::{ApiResult, Code, Problem};
+use auth::Action;
 use base::codec::{Malformed, Reader, Write};
-use base::{Position, ShardId};
-use cluster::Freshness;
-use queue::Rejection;
+use base::{Position, ScheduleTime, ShardId};
+use cluster::{Freshness, Unavailable};
 use queue::bulk::{BulkId, BulkKind, BulkState, Operation, operation_text};
+use queue::{Edition, Rejection};
 use tokio::sync::Notify;
 
+use crate::bulk::notes::Notes;
 use crate::bulk::parts::{Whole, operation_to_api, read_all};
-use crate::bulk::request::{Bounds, Request, to_store};
-use crate::bulk::{cleanup, held};
+use crate::bulk::request::{Bounds, Request, plan_of, to_store};
+use crate::bulk::{cleanup, waiting};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
+use crate::error::unavailable;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
@@ -37,7 +39,7 @@ pub struct Bulk {
 /// A valid request to start an operation.
 pub struct NewOperation<'a> {
     request: Request,
-    json: Cow<'a, [u8]>,
+    json: &'a [u8],
     /// The shards in which it can change tasks, as far as this node knows.
     pub shards: BTreeSet<ShardId>,
 }
@@ -70,6 +72,8 @@ pub struct OperationFilter {
     pub kind: Option<BulkKind>,
     /// Their state.
     pub state: Option<BulkState>,
+    /// Whether they only count.
+    pub dry_run: Option<bool>,
 }
 
 impl Bulk {
@@ -94,7 +98,7 @@ impl Bulk {
         if let Some(name) = &request.empty_list {
             caller.warnings.add("filter", format!("{name:?} is an empty list, so the operation selects no task"));
         }
-        Ok(NewOperation { shards: self.shards.of_filter(&request.plan.filter), request, json: to_store(json)? })
+        Ok(NewOperation { shards: self.shards.of_filter(&request.plan.filter), request, json })
     }
 
     /// Starts an operation in all of its shards, or in none.
@@ -103,7 +107,7 @@ impl Bulk {
         caller: Caller<'_>,
         new: NewOperation<'_>,
     ) -> ApiResult<(Vec<Position>, resources::Operation)> {
-        let Request { plan, takes_all, empty_list, .. } = &new.request;
+        let Request { plan, takes_all, waiting: covered, dry_run_id, .. } = &new.request;
         let (tenant, commands) = (caller.tenant(), plan.commands());
         // Find a conflict in any shard before the operation starts in another one. Two operations that start at the
         // same time can still conflict; `give_up` handles that.
@@ -111,11 +115,24 @@ impl Bulk {
         if let Some(other) = all.iter().find(|other| other.sum.overlaps(tenant, plan.kind, &commands)) {
             return Err(refusal(&Rejection::OperationConflict { with: other.sum.id }));
         }
-        if matches!(plan.kind, BulkKind::Cancel | BulkKind::QueuePurge) && empty_list.is_none() {
-            held::settle(&self.shards, plan, caller.warnings).await?;
+        let dry_run = dry_run_id.as_deref().map(|id| dry_run_of(&all, id, &new.request)).transpose()?;
+        // A leader of 0.6 would fail an operation with notes.
+        let reads_notes = self.shards.all().all(|shard| self.shards.has_adopted(shard, Edition::V7));
+        if dry_run.is_some() && !reads_notes {
+            return Err(unavailable(Unavailable::Upgrading));
         }
-        let id = ids::random();
-        let start = operations::bulk_start(plan.begin(id, &new.json, *takes_all, &caller.principal.subject));
+        let until = dry_run.map_or(ScheduleTime(u64::MAX), |dry_run| dry_run.sum.started_at);
+        let mut found = waiting::find(&self.shards, &plan.filter, *covered, until).await?;
+        found.truncate(dry_run.map_or(usize::MAX, |dry_run| Notes::of(&dry_run.sum).waiting as usize));
+        let waiting =
+            if plan.dry_run { found.len() as u64 } else { waiting::cancel(&self.shards, tenant, found).await? };
+        let notes = Notes {
+            waiting: if reads_notes { waiting } else { 0 },
+            counted: dry_run.map(|dry_run| dry_run.counted.clone()),
+        };
+        let (id, json) = (ids::random(), to_store(new.json, &notes)?);
+        let start =
+            operations::bulk_start(plan.begin(id, &json, *takes_all && dry_run.is_none(), &caller.principal.subject));
         let mut positions = Vec::new();
         let reading = ReadOptions::default().reading(&self.shards, Consistency::Linearizable)?;
         for shard in reading.shards_with(&plan.filter).await? {
@@ -160,6 +177,7 @@ impl Bulk {
         let is_selected = |operation: &Operation| {
             filter.kind.is_none_or(|kind| operation.kind == kind)
                 && filter.state.is_none_or(|state| operation.state == state)
+                && filter.dry_run.is_none_or(|dry_run| operation.dry_run == dry_run)
                 && after.is_none_or(|after| place_of(operation) < after)
         };
         Ok(read_all(&self.shards, caller.tenant(), |shard| reading.freshness(shard)).await?.map(|all| {
@@ -198,7 +216,10 @@ impl Bulk {
     pub async fn check_change(&self, caller: Caller<'_>, id: &str, to: BulkState) -> ApiResult<StateChange> {
         let id = read_id(id)?;
         self.shards.check_running()?;
-        let parts = self.find(caller.tenant(), id, |_| Freshness::Linearizable).await?.value.parts;
+        let Whole { sum, parts, .. } = self.find(caller.tenant(), id, |_| Freshness::Linearizable).await?.value;
+        if matches!(sum.kind, BulkKind::DeadPurge | BulkKind::QueuePurge) {
+            caller.principal.check(Action::Administer)?;
+        }
         let open = parts.into_iter().filter(|(_, state)| !matches!(state, BulkState::Succeeded | BulkState::Failed));
         let shards: Vec<ShardId> = open.map(|(shard, _)| shard).collect();
         if shards.is_empty() {
@@ -224,7 +245,9 @@ impl Bulk {
 
     /// Stops the running redrives whose filter names the batch with the id `batch`.
     pub(crate) async fn stop_redrives_of(&self, caller: Caller<'_>, batch: &str) -> ApiResult<()> {
-        for Whole { sum, parts } in read_all(&self.shards, caller.tenant(), |_| Freshness::Linearizable).await?.value {
+        for Whole { sum, parts, .. } in
+            read_all(&self.shards, caller.tenant(), |_| Freshness::Linearizable).await?.value
+        {
             let request: serde_json::Value = serde_json::from_slice(&sum.request).unwrap_or_default();
             let is_running_redrive = sum.kind == BulkKind::DeadRedrive && sum.state == BulkState::Running;
             if is_running_redrive && request["filter"]["batchId"] == batch {
@@ -264,6 +287,24 @@ impl Bulk {
         let Observed { value: all, positions, age, room } = read_all(&self.shards, tenant, freshness).await?;
         let value = all.into_iter().find(|whole| whole.sum.id == id).ok_or_else(|| refusal(&Rejection::NoOperation))?;
         Ok(Observed { value, positions, age, room })
+    }
+}
+
+/// Returns the dry run `id`, if it has counted the tasks of `request`.
+fn dry_run_of<'a>(all: &'a [Whole], id: &str, request: &Request) -> ApiResult<&'a Whole> {
+    let refused = |why: &str| {
+        Box::new(Problem::new(Code::InvalidField, format!("{why}; start another dry run")).field("dryRunId"))
+    };
+    let found = all.iter().find(|whole| whole.sum.dry_run && operation_text(&whole.sum.id) == id);
+    let found =
+        found.ok_or_else(|| refused("there is no such dry run, and the server keeps one for only 10 minutes"))?;
+    let (counted, plan) = (plan_of(&found.sum, u64::MAX)?, &request.plan);
+    match found.sum.state {
+        _ if (counted.kind, &counted.filter) != (plan.kind, &plan.filter) => {
+            Err(refused("the dry run has other conditions"))
+        }
+        BulkState::Succeeded => Ok(found),
+        _ => Err(refused("the dry run has not counted all tasks")),
     }
 }
 

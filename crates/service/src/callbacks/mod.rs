@@ -83,9 +83,11 @@ impl Callbacks {
     }
 
     /// Returns the current secret of the caller's tenant. The shared secret stays hidden: it signs for all tenants.
-    pub fn secret(&self, caller: Caller<'_>) -> ApiResult<WebhookSecret> {
-        let secrets = self.current.settings().secrets.of_tenant(caller.tenant());
-        let detail = "this server has no secrets for tenants; its operator must set webhook.tenantKeys";
+    pub async fn secret(&self, caller: Caller<'_>) -> ApiResult<WebhookSecret> {
+        let mut secrets = self.current.settings().secrets.of_tenant(caller.tenant());
+        secrets.extend(self.current.generated_secret(&self.shards, caller.tenant()).await?);
+        let detail = "this server has only a shared secret, or a member of version 0.6; its operator must set \
+                      webhook.tenantKeys";
         let secret = secrets.first().ok_or_else(|| Box::new(Problem::new(Code::NoWebhookSecret, detail)))?;
         Ok(WebhookSecret { tenant_id: caller.tenant().to_string(), secret: secret.text().into() })
     }

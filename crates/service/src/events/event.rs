@@ -54,7 +54,7 @@ impl Event {
         match &event.body {
             Body::Task { id: task, entry } => {
                 let data = TaskEvent {
-                    entry: entry_to_api(entry, position),
+                    entry: entry_to_api(entry, position, principal, event.command),
                     task_id: task.to_string(),
                     command: event.command.into(),
                     tenant_id: event.tenant.into(),

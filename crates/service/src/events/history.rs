@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::v1::resources::{Actor, AttemptLog, History, HistoryEntry, TaskLogs};
 use api::{ApiResult, Code, Problem};
+use auth::{Action, Principal};
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, Position};
 use cluster::Freshness;
@@ -74,7 +75,12 @@ impl TaskHistory {
     }
 
     /// Returns the page that follows the entry `after`.
-    pub(super) fn page(&self, after: Option<EntryNumber>, page: &PageRequest) -> ApiResult<History> {
+    pub(super) fn page(
+        &self,
+        after: Option<EntryNumber>,
+        page: &PageRequest,
+        principal: &Principal,
+    ) -> ApiResult<History> {
         let all = entries(&self.task).map_err(|_| {
             tracing::error!(event = "storage.history", task = %self.task.id, "cannot read the history of a task");
             Box::new(Problem::new(Code::Internal, "the history of the task is damaged; see the server's log"))
@@ -84,7 +90,8 @@ impl TaskHistory {
             bytes.put_varint(index.0);
             bytes.put_varint(u64::from(*place));
         });
-        let entries = later.iter().map(|(_, entry)| entry_to_api(entry, self.position_of(entry))).collect();
+        let shown = |entry| entry_to_api(entry, self.position_of(entry), principal, &self.task.command);
+        let entries = later.iter().map(|(_, entry)| shown(entry)).collect();
         Ok(History { entries, next_cursor })
     }
 }
@@ -94,7 +101,9 @@ pub(super) fn decode_number(bytes: &[u8]) -> Result<EntryNumber, Malformed> {
     Ok((Index(reader.varint()?), reader.narrow()?))
 }
 
-pub(super) fn entry_to_api(entry: &Entry<'_>, position: Position) -> HistoryEntry {
+/// Returns an entry of a task in `queue`, as `principal` may read it.
+pub(super) fn entry_to_api(entry: &Entry<'_>, position: Position, principal: &Principal, queue: &str) -> HistoryEntry {
+    let readable = |text: &str| if principal.may_in(Action::ReadPayloads, queue) { text.into() } else { String::new() };
     let kind = entry.what.name();
     if entry.what == HistoryKind::Truncated {
         return HistoryEntry { kind, count: Some(entry.count), ..HistoryEntry::default() };
@@ -111,9 +120,9 @@ pub(super) fn entry_to_api(entry: &Entry<'_>, position: Position) -> HistoryEntr
         from: entry.from.map(wire::state),
         to: entry.to.map(wire::state),
         attempt: Some(entry.attempt),
-        reason: entry.reason.into(),
+        reason: readable(entry.reason),
         error_type: entry.details.kind.into(),
-        error_stack: entry.details.stack.into(),
+        error_stack: readable(entry.details.stack),
         delay_ms: entry.delay.map(|delay| delay.0),
         lease_ms: entry.lease.map(|lease| lease.0),
         count: Some(entry.count).filter(|count| *count != 1),

@@ -51,7 +51,7 @@ impl Events {
         options: &ReadOptions,
     ) -> ApiResult<Observed<History>> {
         let after = page.start(history::decode_number)?;
-        self.read(caller, id, options, |found| found.page(after, page)).await
+        self.read(caller, id, options, |found| found.page(after, page, caller.principal)).await
     }
 
     /// Reads the logs of a task.

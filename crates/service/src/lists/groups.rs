@@ -2,6 +2,7 @@
 
 use api::ApiResult;
 use api::v1::resources::{DeadGroup, DeadGroups, ErrorVariant};
+use auth::{Action, Principal};
 use queue::groups::{Group, Grouping, Variant};
 use queue::listing::Reached;
 
@@ -43,28 +44,39 @@ impl Lists {
                 );
                 caller.warnings.add("limit", detail);
             }
-            DeadGroups { groups: groups.iter().take(limit).map(group_to_api).collect(), partial }
+            DeadGroups {
+                groups: groups.iter().take(limit).map(|group| group_to_api(group, caller.principal)).collect(),
+                partial,
+            }
         }))
     }
 }
 
-fn group_to_api((fingerprint, group): &(u64, Group)) -> DeadGroup {
-    let variants = &group.variants;
-    DeadGroup {
+fn group_to_api((fingerprint, group): &(u64, Group), principal: &Principal) -> DeadGroup {
+    let without_message = DeadGroup {
         fingerprint: format!("{fingerprint:016x}"),
         tenant_id: group.tenant.to_string(),
         command: group.command.to_string(),
-        error: group.error.to_string(),
         error_type: group.error_type.to_string(),
+        title: group.error_type.to_string(),
+        count: group.count,
+        first_at: wire::time(group.first_at),
+        last_at: wire::time(group.last_at),
+        sample_ids: group.samples.iter().map(ToString::to_string).collect(),
+        ..DeadGroup::default()
+    };
+    if !principal.may_in(Action::ReadPayloads, &group.command) {
+        return without_message;
+    }
+    let variants = &group.variants;
+    DeadGroup {
+        error: group.error.to_string(),
         error_summary: wire::error_summary(&group.error_type, &group.error),
         title: variants.title(&group.error_type),
         location: variants.location.clone(),
         variants: variants.most_frequent().into_iter().map(variant_to_api).collect(),
         other_count: Some(variants.other_count).filter(|count| *count > 0),
-        count: group.count,
-        first_at: wire::time(group.first_at),
-        last_at: wire::time(group.last_at),
-        sample_ids: group.samples.iter().map(ToString::to_string).collect(),
+        ..without_message
     }
 }
 

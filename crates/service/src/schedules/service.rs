@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::v1::ScheduleBody;
 use api::v1::resources::{Schedule, SchedulePage};
-use api::{ApiResult, Problem};
+use api::{ApiResult, Code, Problem};
 use base::codec::{Malformed, Reader, Write};
 use base::{Position, ShardId};
 use cluster::Freshness;
@@ -17,7 +17,7 @@ use queue::schedules::{ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, TaskS
 use crate::caller::Caller;
 use crate::create::{NewTask, OwnValues, TaskCreator, TraceContext};
 use crate::cursor::PageRequest;
-use crate::error::MapField;
+use crate::error::{MapField, outdated};
 use crate::reading::{Consistency, Observed, ReadOptions, after_write};
 use crate::room::Rooms;
 use crate::schedules::origin::rule_to_store;
@@ -117,12 +117,13 @@ impl Schedules {
         Ok(NewSchedule(SetSchedule { name: of.name.name, rule, missed: *missed, request: json, task }))
     }
 
-    /// Creates or replaces a schedule.
+    /// Creates or replaces a schedule. With `version`, only if it still has that one; 0 stands for no schedule.
     pub async fn set(
         &self,
         caller: Caller<'_>,
         of: ScheduleRef<'_>,
         NewSchedule(set): NewSchedule<'_>,
+        version: Option<u64>,
     ) -> ApiResult<(Position, StoredSchedule)> {
         self.shards.check_running()?;
         if !set.task.webhook.is_empty() {
@@ -132,8 +133,21 @@ impl Schedules {
         let (_, known) = self.find(of, Freshness::Linearizable).await?;
         warn_of_owner(known.as_ref(), "change", caller.warnings);
         let rule = rule_to_store(&self.shards, &set, known.as_ref().map(|(stored, _)| stored), caller.warnings);
-        let set = SetSchedule { rule: &rule, ..set };
-        let (position, schedule) = self.change(of, ScheduleOp::SetAmongMany(Box::new(set))).await?;
+        let set = Box::new(SetSchedule { rule: &rule, ..set });
+        let changed = match (version, &known) {
+            (Some(0), _) => {
+                let detail = "a schedule with this name exists; edit it, or choose another name";
+                Box::new(Problem::new(Code::VersionMismatch, detail).field("name"))
+            }
+            (_, Some(_)) => outdated("the schedule has changed"),
+            (_, None) => outdated("the schedule was deleted"),
+        };
+        let op = match version {
+            Some(version) => ScheduleOp::Replace { set, version },
+            None => ScheduleOp::SetAmongMany(set),
+        };
+        let explained = |problem: Box<Problem>| if problem.code == Code::VersionMismatch { changed } else { problem };
+        let (position, schedule) = self.change(of, op).await.map_err(explained)?;
         Ok((position, StoredSchedule { schedule, is_new: known.is_none() }))
     }
 

@@ -33,6 +33,7 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
         end_at: text.end_ms.map(ScheduleTime).map(wire::time),
         counts_from_start: text.counts_from_start,
         paused: schedule.is_paused,
+        version: Some(schedule.content_version()),
         task: serde_json::from_str(&schedule.request).expect("the task was valid JSON when it arrived"),
         next_runs: rule
             .as_ref()
@@ -54,6 +55,8 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
 /// Removes the payload of a schedule's task, and the path of its webhook, unless `principal` may read them.
 pub fn redact(principal: &Principal, schedule: &mut Schedule) {
     if !principal.may_in(Action::ReadPayloads, &schedule.command) {
+        // It is a checksum of the task, with which a guess could be verified.
+        schedule.version = None;
         let mut task: Map<String, Value> = serde_json::from_str(schedule.task.get()).unwrap_or_default();
         // A request can spell the name in another letter case.
         task.retain(|name, _| !name.to_ascii_lowercase().starts_with("payload"));

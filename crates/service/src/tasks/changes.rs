@@ -21,7 +21,7 @@ use crate::batches::bars::redrive_bars;
 use crate::batches::edits::keep_payload;
 use crate::caller::Caller;
 use crate::checks::{self, RequestedTime};
-use crate::error::{LegacyErrorText, after_effect, task_not_found};
+use crate::error::{LegacyErrorText, after_effect, outdated, task_not_found};
 use crate::operations::{self, Cancellation};
 use crate::tasks::service::Tasks;
 use crate::warnings::Warnings;
@@ -68,12 +68,13 @@ impl Tasks {
         }
     }
 
-    /// Returns a failed, dead or cancelled task to its queue.
+    /// Returns a failed, dead or cancelled task to its queue. With `version`, only if it has that one.
     pub async fn redrive(
         &self,
         caller: Caller<'_>,
         id: &str,
         body: &RedriveBody<'_>,
+        version: Option<u64>,
     ) -> ApiResult<(Position, Arc<TaskView>)> {
         let limits = &self.settings.limits;
         let keep_attempts = keeps_attempts(body.attempts.as_deref())?;
@@ -85,6 +86,7 @@ impl Tasks {
         let force = body.force.unwrap_or(false);
         for _ in 0..RECORD_TRIES {
             let (_, mut task) = self.current(caller, id).await?;
+            check_version(&task, version)?;
             if !has_ended(task.state) {
                 return Err(refusal(&Rejection::NotEnded));
             }
@@ -134,15 +136,16 @@ impl Tasks {
         }
     }
 
-    /// Edits a task that is not leased, or a dead task before its redrive.
+    /// Edits a task that is not leased, or a dead task before its redrive. With `version`, only if it has that one.
     pub async fn edit(
         &self,
         caller: Caller<'_>,
         id: &str,
         body: &EditBody<'_>,
+        version: Option<u64>,
     ) -> ApiResult<(Position, Arc<TaskView>)> {
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
-        let edit = self.check_edit(caller, id, body)?;
+        let edit = Edit { version, ..self.check_edit(caller, id, body)? };
         let clears = clears_saved(body.saved_state.as_deref())?;
         if edit.webhook.is_some_and(|url| !url.is_empty()) {
             self.webhooks.prepare(id.shard).await;
@@ -165,6 +168,7 @@ impl Tasks {
                 Ok((position, self.with_payload(position, task, "the task was edited").await?))
             }
             (_, Err(Rejection::NotLive)) => self.amend(caller, id, &edit, clears).await,
+            (_, Err(Rejection::RecordChanged)) => Err(outdated("the task has changed")),
             (_, Err(rejection)) => Err(refusal(&rejection)),
         }
     }
@@ -190,6 +194,7 @@ impl Tasks {
             payload,
             max_attempts: max_attempts.map(|attempts| attempts as u32),
             webhook,
+            version: None,
         })
     }
 
@@ -203,6 +208,7 @@ impl Tasks {
     ) -> ApiResult<(Position, Arc<TaskView>)> {
         for _ in 0..RECORD_TRIES {
             let (_, task) = self.current(caller, id).await?;
+            check_version(&task, edit.version)?;
             if task.state != State::Dead {
                 return Err(already_finished(
                     "the task has ended and cannot be edited; redrive it, with another payload if necessary",
@@ -254,6 +260,10 @@ impl Tasks {
     async fn with_payload(&self, position: Position, task: Arc<TaskView>, effect: &str) -> ApiResult<Arc<TaskView>> {
         find::with_payload_at(&self.shards, position, task).await.map_err(|why| after_effect(effect, &why))
     }
+}
+
+fn check_version(task: &TaskView, version: Option<u64>) -> ApiResult<()> {
+    if version.is_none_or(|version| version == task.version()) { Ok(()) } else { Err(outdated("the task has changed")) }
 }
 
 /// Reads the field `attempts` of a redrive.

@@ -81,6 +81,7 @@ impl<'a> Model<'a> {
             | BatchOp::Held(_)
             | BatchOp::Rerun(_)
             | BatchOp::Skip { .. }
+            | BatchOp::CancelWaiting { .. }
                 if self.edition < Edition::V0_5 =>
             {
                 return Err(Rejection::RecordChanged);
@@ -98,6 +99,19 @@ impl<'a> Model<'a> {
             BatchOp::AdoptReruns => self.adopt_reruns(),
             BatchOp::Held(held) => self.hear_held(held),
             BatchOp::Withdraw { id, number } => self.withdraw(*id, *number),
+            BatchOp::CancelWaiting { tenant, id, number } => {
+                let (batch, number) = (self.resident(tenant, *id)?.ok_or(Rejection::NoBatch)?, *number as usize);
+                let part = batch.parts.get(number).filter(|part| !part.is_callback() && !part.is_left_out());
+                if batch.is_settled() || !part.is_some_and(|part| part.waits()) {
+                    return Err(Rejection::RecordChanged);
+                }
+                self.change_batch(*id, |batch| {
+                    batch.note_start(number);
+                    batch.parts[number].is_kept = false;
+                    batch.cancel_part(number);
+                    batch.proceed();
+                });
+            }
             BatchOp::Rerun(rerun) => self.rerun(rerun)?,
             BatchOp::Skip { tenant, id, number } => self.skip(tenant, *id, *number as usize)?,
         }

@@ -49,6 +49,7 @@ impl<'a> Model<'a> {
         let base = self.index * 65_536;
         match op {
             ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) => self.set_schedule(set, None),
+            ScheduleOp::Replace { .. } => unreachable!("the clients of a history read no versions"),
             ScheduleOp::Pause { of, is_paused } => {
                 let known = self.schedules.get_mut(&(of.tenant, of.command, of.name)).ok_or(Rejection::NoSchedule)?;
                 if known.paused != *is_paused {

@@ -271,6 +271,7 @@ impl World<'_> {
                         _ => None,
                     };
                     let edit = Edit {
+                        version: None,
                         tenant,
                         task: task.key,
                         priority: self.chance(30).then(|| self.rng.below(12) as u8),

@@ -181,6 +181,7 @@ fn edit(world: &mut World, by: Requester) -> bool {
     };
     let another = rng.one_in(2).then(|| payload(by.number, 0, rng));
     let edit = Edit {
+        version: None,
         tenant: &tenant,
         task: id.key,
         priority: rng.one_in(3).then(|| rng.below(10) as u8),

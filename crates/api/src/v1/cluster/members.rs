@@ -56,6 +56,9 @@ pub struct LeaveRequest {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct TransferRequest {
+    /// The name of the present leader. If another member leads, the request gets `transfer_failed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
     /// The name or the id of the new leader. If absent, the cluster chooses one.
     pub to: Option<String>,
     /// The zone of the new leader. Instead of `to`.
@@ -71,6 +74,9 @@ pub struct TransferRequest {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct StepDownRequest {
+    /// The name of the present leader. If another member leads, the request gets `transfer_failed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
     /// How long the node does not become leader again.
     #[schemars(range(max = ACTION_MS_MAX))]
     pub hold_ms: Option<u64>,

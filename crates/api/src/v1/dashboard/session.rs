@@ -80,8 +80,12 @@ pub struct Permissions {
     pub view_payloads: Permission,
     /// To create tasks.
     pub produce: Permission,
-    /// To change queues and tasks.
+    /// To read policies, operations and webhooks.
+    pub inspect: Permission,
+    /// To redrive, rerun and skip tasks, cancel many, and pause queues.
     pub operate: Permission,
+    /// To change policies, drain workers, and send webhooks again.
+    pub administer: Permission,
     /// To delete tasks.
     pub delete: Permission,
     /// To read the events of the cluster.

@@ -28,6 +28,10 @@ pub struct Operation<Name: Default = &'static str> {
     /// Its state.
     #[schemars(extend("enum" = ["RUNNING", "STOPPED", "SUCCEEDED", "FAILED"]))]
     pub state: Name,
+    /// The tenant.
+    pub tenant_id: String,
+    /// The queues. Empty for all queues of the tenant.
+    pub commands: Vec<String>,
     /// The body of the request that started it.
     #[schemars(extend("type" = ["object", "null"]))]
     pub request: Box<RawValue>,
@@ -133,6 +137,9 @@ json_object! {
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
+        /// The id of a finished dry run with the same conditions. The operation then changes no task that is newer than
+        /// the dry run, and at most as many as it has counted.
+        dry_run_id: Lenient<String> = "dryRunId",
         /// Whether to `reset` or `keep` the number of attempts. A delayed task always keeps it.
         #[schemars(with = "Option<RedriveAttempts>")]
         attempts: Lenient<String> = "attempts",
@@ -166,6 +173,9 @@ json_object! {
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
+        /// The id of a finished dry run with the same conditions. The operation then changes no task that is newer than
+        /// the dry run, and at most as many as it has counted.
+        dry_run_id: Lenient<String> = "dryRunId",
         /// Must be `purge`, except in a dry run.
         confirm: Lenient<String> = "confirm",
         /// Must be `true` to delete the dead letters of all queues, without a condition. A dry run does not need it.
@@ -186,9 +196,12 @@ json_object! {
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
+        /// The id of a finished dry run with the same conditions. The operation then changes no task that is newer than
+        /// the dry run, and at most as many as it has counted.
+        dry_run_id: Lenient<String> = "dryRunId",
         /// Must be the name of the queue, except in a dry run.
         confirm: Lenient<String> = "confirm",
-        /// `READY`, `DELAYED` or both. The default is both.
+        /// `READY`, `DELAYED` or both. The default is both, and the tasks that wait in batches.
         #[schemars(length(min = 1), extend("items" = {"type": "string", "enum": ["READY", "DELAYED"]}))]
         states: Lenient<Vec<String>> = "states",
         ..unknown
@@ -202,11 +215,14 @@ json_object! {
         /// Selects the tasks by at least one parameter of `GET /tasks`. A list stands for a repeated parameter.
         /// An empty list of alternatives selects no task.
         filter: Lenient<Map<String, Value>> = "filter",
-        /// The maximum number of tasks per second. The default is 100.
+        /// The maximum number of tasks per second. The default is the server's `operations.maxRate`.
         #[schemars(range(min = 1))]
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
+        /// The id of a finished dry run with the same conditions. The operation then changes no task that is newer than
+        /// the dry run, and at most as many as it has counted.
+        dry_run_id: Lenient<String> = "dryRunId",
         /// The reason of the cancellation.
         reason: Lenient<String> = "reason",
         /// Whether to cancel a task even if a worker holds it.

@@ -48,6 +48,9 @@ pub struct Schedule<Name: Default = &'static str> {
     pub counts_from_start: bool,
     /// Whether the schedule is paused.
     pub paused: bool,
+    /// Changes with the rule and the task. To replace only this version, send it in the header `If-Match`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
     /// A `NewTask` without `command`, `runAt`, `delaySeconds`, `expiresAt` and `idempotencyKey`.
     #[schemars(extend("type" = "object"))]
     pub task: Box<RawValue>,

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 
 use crate::output;
 use crate::pipes::InputFile;
-use crate::tasks::moving::file::{self, FORMAT_ALL, Line, Writer};
+use crate::tasks::moving::file::{self, Line, Writer};
 use crate::tasks::moving::source_task::{dead_letter, obstacles};
 use crate::tasks::received::ReceivedTask;
 
@@ -44,15 +44,15 @@ pub(super) fn convert(path: &Path) -> anyhow::Result<Option<InputFile>> {
     }
     let converted = InputFile::temporary()?;
     let only = tenants.keys().next().filter(|name| tenants.len() == 1 && !name.is_empty());
-    let mut writer = Writer::create(converted.path(), FORMAT_ALL, only.cloned())?;
+    let mut writer = Writer::create(converted.path(), only.cloned())?;
     for (name, places) in &tenants {
         if tenants.len() > 1 {
-            writer.write(&Line::Tenant { name: name.clone() })?;
+            writer.write(Line::Tenant { name: name.clone() })?;
         }
         for (offset, length) in places.iter().rev() {
             let mut line = vec![0; *length];
             spool.read_exact_at(&mut line, *offset).context("cannot read a temporary file")?;
-            writer.write(&serde_json::from_slice(&line)?)?;
+            writer.write(serde_json::from_slice(&line)?)?;
         }
     }
     writer.finish()?;

@@ -11,8 +11,11 @@ use crate::tasks::call::{CommandError, print_warnings};
 use crate::tasks::moving::file::{Fields, Task};
 use crate::tasks::pages::parse;
 
-/// Maximum number of tasks in a request.
+/// Maximum number of tasks in a request, and the range of their numbers. The server remembers no more of an import.
 const REQUEST_TASKS_MAX: usize = 100;
+
+/// The start of the ids of the sessions that the server keeps without a time limit.
+const IMPORT_SESSION: &str = "0000696d706f7274";
 
 /// Maximum size of the payloads and errors in a request with several tasks, in bytes.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
@@ -61,6 +64,8 @@ enum Body<'a> {
 struct Creation<'a> {
     command: &'a str,
     payload: &'a RawValue,
+    #[serde(rename = "sessionKey", skip_serializing_if = "Option::is_none")]
+    session_key: Option<String>,
     #[serde(flatten)]
     options: &'a Fields,
 }
@@ -84,7 +89,9 @@ impl Delivery {
         let key = task.options.get("orderingKey");
         let fits = |other: &Task| {
             let has_same_key = key.is_some() && other.options.get("orderingKey") == key;
-            other.queue == task.queue && other.headers == task.headers && !has_same_key
+            let is_near =
+                task.number.zip(other.number).is_none_or(|(own, other)| own - other < REQUEST_TASKS_MAX as u64);
+            is_near && other.queue == task.queue && other.headers == task.headers && !has_same_key
         };
         let is_small = self.tasks.len() < REQUEST_TASKS_MAX && self.bytes + bytes_of(task) <= REQUEST_BYTES_MAX;
         kind == self.kind && is_small && self.tasks.iter().all(fits)
@@ -96,24 +103,28 @@ impl Delivery {
         self.tasks.push(task);
     }
 
-    /// Creates the tasks. Returns their queue and the new id of the last one, unless none exists now.
+    /// Creates the tasks. Their shards record the number of each in the session of `import`, so a repeat finds them.
     pub(super) async fn send(
-        mut self,
+        self,
         client: &Client,
+        import: [u8; 8],
         counts: &mut TaskCounts,
-    ) -> Result<Option<(String, String)>, CommandError> {
-        let Some(first) = self.tasks.first() else { return Ok(None) };
+    ) -> Result<(), CommandError> {
+        let Some(first) = self.tasks.first() else { return Ok(()) };
+        let session = format!("codeq-session:{IMPORT_SESSION}{:016x}", u64::from_be_bytes(import));
+        let floor = self.tasks.iter().find_map(|task| task.number);
         let creations = self.tasks.iter().map(|task| Creation {
             command: &task.queue,
             payload: &task.payload.0,
+            session_key: task.number.zip(floor).map(|(number, floor)| format!("{session}:{number}:{floor}")),
             options: &task.options,
         });
-        let (path, body, id_field) = match self.kind {
-            Kind::Live => ("/v1/codeq/tasks/batch", Body::New { tasks: creations.collect() }, "task.id"),
+        let (path, body) = match self.kind {
+            Kind::Live => ("/v1/codeq/tasks/batch", Body::New { tasks: creations.collect() }),
             Kind::Retry | Kind::Dead => {
                 let dead = self.kind == Kind::Dead;
                 let tasks = creations.zip(&self.tasks).map(|(task, of)| Attempted { task, dead, failure: &of.failure });
-                ("/v1/codeq/tasks/import", Body::Attempted { tasks: tasks.collect() }, "id")
+                ("/v1/codeq/tasks/import", Body::Attempted { tasks: tasks.collect() })
             }
         };
         let request = AnyRequest::post(path, serde_json::to_vec(&body).map_err(anyhow::Error::from)?, Repeat::Always);
@@ -126,9 +137,7 @@ impl Delivery {
             return Err(anyhow!("the server has answered {} of {} tasks", results.len(), self.tasks.len()).into());
         }
         let counted = self.tasks.iter().zip(&results).map(|(task, result)| counts.add(self.kind, task, result));
-        counted.fold(Ok(()), Result::and)?;
-        let last = results.iter().rev().find_map(|result| find(result, id_field)).map(parse).transpose()?;
-        Ok(last.map(|id| (self.tasks.swap_remove(0).queue, id)))
+        Ok(counted.fold(Ok(()), Result::and)?)
     }
 }
 
@@ -143,6 +152,7 @@ impl TaskCounts {
         let Problem { code, field, detail, error, .. } = parse(result)?;
         match (code.as_str(), kind) {
             ("", _) if find(result, "replayed") == Some("true") => self.known += 1,
+            ("sequence_settled", _) => self.known += 1,
             ("", Kind::Live | Kind::Retry) => self.live += 1,
             ("", Kind::Dead) => self.dead += 1,
             (_, Kind::Live | Kind::Retry) if field.as_ref().is_some_and(|field| field.ends_with(".expiresAt")) => {

@@ -5,8 +5,8 @@ use anyhow::anyhow;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::tokens::Side;
-use crate::tasks::call::CommandError;
-use crate::tasks::moving::export::{ALL_TENANTS, rights};
+use crate::tasks::call::{CommandError, rights};
+use crate::tasks::moving::export::ALL_TENANTS;
 use crate::tasks::moving::file::Outline;
 
 /// The tenant of requests without a token.

@@ -21,8 +21,8 @@ use crate::output;
 use crate::pipes::{is_stdout, stdout};
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::tokens::Side;
-use crate::tasks::call::{CommandError, conclude};
-use crate::tasks::moving::file::{FORMAT_ALL, FORMAT_LIVE, Fields, JsonText, LimitKind, Line, Schedule, Writer};
+use crate::tasks::call::{CommandError, conclude, rights};
+use crate::tasks::moving::file::{Fields, JsonText, LimitKind, Line, Schedule, Writer};
 use crate::tasks::moving::queue_export::{QueueExport, has_changed, live_tasks};
 use crate::tasks::moving::source_task::copy;
 use crate::tasks::pages::{Pages, parse};
@@ -41,10 +41,10 @@ pub(crate) struct ExportArgs {
     /// Export only this queue. Can be given several times.
     #[arg(long = "queue", value_name = "QUEUE")]
     queues: Vec<String>,
-    /// Export dead letters too, and keep the place of each retry in its ordering key.
-    #[arg(long)]
+    /// Export dead letters too, as every export does.
+    #[arg(long, hide = true)]
     dead_letters: bool,
-    /// Export all tenants, with their dead letters, limits and quotas. For operators of the cluster.
+    /// Export all tenants, with their limits and quotas. For operators of the cluster.
     #[arg(long, conflicts_with = "queues")]
     all_tenants: bool,
     /// Export leased tasks, tasks of batches and binary payloads as far as possible, with a warning for each.
@@ -59,11 +59,10 @@ pub(crate) fn export(args: &ExportArgs) -> ExitCode {
         let client = if args.all_tenants { args.endpoint.operator()? } else { args.endpoint.client(Side::Producer)? };
         let tenants = if args.all_tenants { Some(list_tenants(&client).await?) } else { None };
         let tenant = if args.all_tenants { None } else { Some(readable_tenant(&client, &args.queues).await?) };
-        let format = if args.all_tenants || args.dead_letters { FORMAT_ALL } else { FORMAT_LIVE };
         if is_stdout(&args.file) {
-            return write_file(&client, args, tenants, Writer::begin(stdout()?, format, tenant)?).await;
+            return write_file(&client, args, tenants, Writer::begin(stdout()?, tenant)?).await;
         }
-        let file = Writer::create(&args.file, format, tenant)?;
+        let file = Writer::create(&args.file, tenant)?;
         let _notice = Notice::new(format!("{} is incomplete; delete it and repeat the command", args.file.display()));
         let written = write_file(&client, args, tenants, file).await;
         if written.is_err() {
@@ -93,7 +92,7 @@ async fn write_file(
         }
         Some(tenants) => {
             for name in &tenants {
-                file.write(&Line::Tenant { name: name.clone() })?;
+                file.write(Line::Tenant { name: name.clone() })?;
                 let client = &args.endpoint.for_tenant(name).client(Side::Producer)?;
                 let written = Export { client, args }.write(&mut file).await;
                 written.inspect_err(|_| output::note(&format!("note: the export has stopped at the tenant {name}")))?;
@@ -106,11 +105,11 @@ async fn write_file(
     };
     let counts = file.finish()?;
     let report = if is_stdout(&args.file) { output::note } else { output::data };
-    let (tasks, policies, schedules, others) =
-        (counts.tasks, counts.policies, counts.schedules, counts.of_format_all());
+    let (tasks, policies, schedules, others) = (counts.tasks, counts.policies, counts.schedules, counts.others());
     report(&format!("exported: tasks {tasks}, policies {policies}, schedules {schedules}{others}"));
-    let ended = if args.all_tenants || args.dead_letters { "other ended tasks" } else { "ended tasks" };
-    output::note(&format!("note: imported tasks get new IDs; {ended}, histories, batches, {staying} do not move"));
+    output::note(&format!(
+        "note: imported tasks get new IDs; other finished tasks, histories, batches, {staying} do not move"
+    ));
     Ok(())
 }
 
@@ -126,7 +125,7 @@ async fn write_limits(client: &Client, tenant: &str, file: &mut Writer) -> Resul
             LimitKind::Quota | LimitKind::Storage => answer.json::<OwnQuota>()?.own,
         };
         if !values.is_empty() {
-            file.write(&Line::Limits { tenant: tenant.into(), kind, values })?;
+            file.write(Line::Limits { tenant: tenant.into(), kind, values })?;
         }
     }
     Ok(())
@@ -158,11 +157,6 @@ async fn readable_tenant(client: &Client, queues: &[String]) -> Result<String, C
     Err(anyhow::anyhow!(why).into())
 }
 
-/// Returns the rights of the token of `client`.
-pub(super) async fn rights(client: &Client) -> Result<Whoami<String>, CommandError> {
-    Ok(client.send(AnyRequest::get("/v1/codeq/whoami")).await?.json()?)
-}
-
 /// The export of one tenant.
 struct Export<'a> {
     client: &'a Client,
@@ -188,7 +182,7 @@ impl Export<'_> {
         }
         self.check_waiting().await?;
         for (schedule, members) in &schedules {
-            file.write(&Line::Schedule(Schedule {
+            file.write(Line::Schedule(Schedule {
                 queue: schedule.command.clone(),
                 name: schedule.name.clone(),
                 paused: schedule.paused,
@@ -198,7 +192,7 @@ impl Export<'_> {
             }))?;
         }
         for (topic, members) in policies {
-            file.write(&Line::Policy { queue: topic.topic_name, policy: parse(members["policy"].get())? })?;
+            file.write(Line::Policy { queue: topic.topic_name, policy: parse(members["policy"].get())? })?;
         }
         self.check_unchanged(&queues).await
     }
@@ -227,13 +221,10 @@ impl Export<'_> {
     async fn write_queue(&self, queue: &Queue, file: &mut Writer) -> Result<(), CommandError> {
         let name = &queue.command;
         if queue.paused {
-            file.write(&Line::Pause { queue: name.clone(), reason: queue.pause_reason.clone() })?;
+            file.write(Line::Pause { queue: name.clone(), reason: queue.pause_reason.clone() })?;
         }
         if let Some(end) = queue.paused_until {
             output::note(&format!("warning: the pause of {name} moves without its end, {end}"));
-        }
-        if let (dead @ 1.., FORMAT_LIVE) = (queue.dlq, file.format) {
-            output::note(&format!("warning: the dead letters of {name} do not move ({dead}); use --dead-letters"));
         }
         let directory =
             if is_stdout(&self.args.file) { std::env::temp_dir() } else { self.args.file.with_file_name(".") };

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufWriter, Write};
+use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -14,15 +15,13 @@ use client::path_segment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use sha2::{Digest, Sha256};
 
 use crate::output;
 use crate::tasks::records::decode::{Text, Unmarked};
 
-/// The version of the format of a file with the live work of one tenant.
-pub(super) const FORMAT_LIVE: u32 = 1;
-
-/// The version of the format of a file that can also have dead letters, retries and tenants.
-pub(super) const FORMAT_ALL: u32 = 2;
+/// The version of the format. Version 2 has added dead letters, retries and tenants, and 3 the numbers of tasks.
+const FORMAT: u32 = 3;
 
 /// Fields of a request, by their names in the API.
 pub(super) type Fields = BTreeMap<String, Value>;
@@ -60,6 +59,8 @@ pub(super) enum Line {
     // The files of version 0.4 have no counts.
     End {
         counts: Option<LineCounts>,
+        // The digest of the lines as they were exported. With the number of a task, it survives edits of the file.
+        id: Option<String>,
     },
 }
 
@@ -105,7 +106,7 @@ fn is_zero(count: &u64) -> bool {
 
 impl LineCounts {
     /// Describes the lines that only some files have, as the end of a summary.
-    pub(super) fn of_format_all(self) -> String {
+    pub(super) fn others(self) -> String {
         let present = self.named().into_iter().skip(4).filter(|(_, count)| *count > 0);
         present.map(|(kind, count)| format!(", {kind} {count}")).collect()
     }
@@ -144,6 +145,9 @@ impl LineCounts {
 pub(super) struct Task {
     /// The id in the source cluster.
     pub(super) id: String,
+    /// The place among the tasks of the export, from 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) number: Option<u64>,
     pub(super) queue: String,
     pub(super) payload: JsonText,
     /// The other fields of the creation.
@@ -203,38 +207,46 @@ impl From<JsonText> for String {
 /// Writes a file.
 pub(super) struct Writer {
     file: BufWriter<File>,
-    pub(super) format: u32,
     counts: LineCounts,
+    digest: Sha256,
 }
 
 impl Writer {
     /// Begins a new file, which only its owner can read.
-    pub(super) fn create(path: &Path, format: u32, tenant: Option<String>) -> anyhow::Result<Writer> {
+    pub(super) fn create(path: &Path, tenant: Option<String>) -> anyhow::Result<Writer> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path);
-        Writer::begin(file.with_context(|| format!("cannot create {}", path.display()))?, format, tenant)
+        Writer::begin(file.with_context(|| format!("cannot create {}", path.display()))?, tenant)
     }
 
     /// Begins an export in an open file or a pipe.
-    pub(super) fn begin(file: File, format: u32, tenant: Option<String>) -> anyhow::Result<Writer> {
-        let mut writer = Writer { file: BufWriter::new(file), format, counts: LineCounts::default() };
-        writer.write(&Line::Begin { format, tenant })?;
+    pub(super) fn begin(file: File, tenant: Option<String>) -> anyhow::Result<Writer> {
+        let mut writer = Writer { file: BufWriter::new(file), counts: LineCounts::default(), digest: Sha256::new() };
+        writer.write(Line::Begin { format: FORMAT, tenant })?;
         Ok(writer)
     }
 
-    pub(super) fn write(&mut self, line: &Line) -> anyhow::Result<()> {
-        self.counts.add(line);
-        serde_json::to_writer(&mut self.file, line).context("cannot write the file")?;
-        self.file.write_all(b"\n").context("cannot write the file")
+    pub(super) fn write(&mut self, mut line: Line) -> anyhow::Result<()> {
+        self.counts.add(&line);
+        if let Line::Task(task) | Line::DeadLetter(task) = &mut line {
+            task.number = Some(self.counts.tasks + self.counts.dead_letters);
+        }
+        let text = serde_json::to_string(&line)? + "\n";
+        self.digest.update(&text);
+        self.file.write_all(text.as_bytes()).context("cannot write the file")
     }
 
     /// Marks the file as complete, makes it durable, and returns its counts.
     pub(super) fn finish(mut self) -> anyhow::Result<LineCounts> {
         let counts = self.counts;
-        self.write(&Line::End { counts: Some(counts) })?;
+        self.write(Line::End { counts: Some(counts), id: Some(hex(&self.digest)) })?;
         let sync = |file: &File| if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) };
         self.file.flush().and_then(|()| sync(self.file.get_ref())).context("cannot write the file")?;
         Ok(counts)
     }
+}
+
+fn hex(digest: &Sha256) -> String {
+    digest.clone().finalize()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns the numbered lines of a file, except blank ones.
@@ -265,6 +277,20 @@ pub(super) struct Outline {
     pub(super) sources: BTreeSet<Option<String>>,
     /// The part of a policy that must precede the tasks of its queue.
     pub(super) early_policies: BTreeMap<QueueName, Fields>,
+    pub(super) exports: Vec<Export>,
+    /// The digest of all lines.
+    pub(super) digest: String,
+}
+
+/// One of the exports in a file.
+#[derive(Default)]
+pub(super) struct Export {
+    /// Its id. One without numbers has the digest of its lines.
+    pub(super) id: String,
+    pub(super) has_numbers: bool,
+    /// The number of its last task, and the earlier ones whose lines were removed.
+    pub(super) last: u64,
+    pub(super) gaps: Vec<Range<u64>>,
 }
 
 /// Checks that a file is an export with its last line. Users remove or add other lines, so that causes only a warning.
@@ -273,14 +299,24 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
     let mut lines = read(path)?;
     ensure!(path.is_file(), "{name} is not a regular file; the import reads it twice");
     let mut tenant = match lines.next().transpose()? {
-        Some(Line::Begin { format: FORMAT_LIVE | FORMAT_ALL, tenant }) => tenant,
+        Some(Line::Begin { format: 1..=FORMAT, tenant }) => tenant,
         Some(Line::Begin { format, .. }) => bail!("{name} has format {format}; use the program that exported it"),
         _ => bail!("{name} is not the file of an export"),
     };
     let (mut counts, mut has_ended, mut outline) = (LineCounts::default(), false, Outline::default());
+    let (mut digest, mut export) = (Sha256::new(), Export::default());
     for line in lines {
         let line = line?;
-        if let Line::End { counts: Some(exported) } = &line {
+        digest.update(serde_json::to_vec(&line)?);
+        if let Line::Task(Task { id, number: Some(number), .. })
+        | Line::DeadLetter(Task { id, number: Some(number), .. }) = &line
+        {
+            let advice = "restore the order of the lines, or remove number from the lines that you have added";
+            ensure!(export.last < *number, "task {id} of {name} does not have the next number; {advice}");
+            export.gaps.extend(Some(export.last + 1..*number).filter(|gap| !gap.is_empty()));
+            export.last = *number;
+        }
+        if let Line::End { counts: Some(exported), .. } = &line {
             for ((kind, found), (_, exported)) in counts.named().into_iter().zip(exported.named()) {
                 if found != exported {
                     output::note(&format!(
@@ -298,7 +334,11 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
         match line {
             Line::Begin { tenant: named, .. } => tenant = named,
             Line::Tenant { name } => (outline.has_tenants, tenant) = (true, Some(name)),
-            Line::End { .. } => tenant = None,
+            Line::End { id, .. } => {
+                (export.has_numbers, export.id) = (id.is_some(), id.unwrap_or_else(|| hex(&digest)));
+                outline.exports.push(std::mem::take(&mut export));
+                tenant = None;
+            }
             Line::Policy { queue, policy } => {
                 outline.early_policies.extend(early_part(policy).map(|part| ((tenant.clone(), queue), part)));
             }
@@ -307,6 +347,7 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
     }
     ensure!(has_ended, "{name} is incomplete: its last line is missing; export again");
     ensure!(!outline.sources.contains(&Some(String::new())), "{name} has a tenant with an empty name");
+    outline.digest = hex(&digest);
     outline.has_tenants |= outline.sources.len() > 1;
     let is_mixed = outline.has_tenants && outline.sources.contains(&None);
     ensure!(!is_mixed, "a part of {name} does not name its tenant; import that part separately, with --tenant");

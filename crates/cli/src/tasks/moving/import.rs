@@ -1,17 +1,20 @@
-//! `codeq import`. Every request can be repeated: tasks have idempotency keys, and the other lines replace a value.
+//! `codeq import`. Every request can be repeated: the cluster records the numbers of the tasks with them, and the other
+//! lines replace a value.
 //!
 //! Requests are sent one after the other, and the import stops at the first task that is refused, so that tasks arrive
 //! in the order of the file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::Args;
 use client::{AnyRequest, Client, Error, Repeat, path_segment};
 use serde::Serialize;
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use crate::interrupt::Notice;
 use crate::output;
@@ -24,13 +27,18 @@ use crate::tasks::moving::dashboard_export;
 use crate::tasks::moving::delivery::{Delivery, Kind, TaskCounts};
 use crate::tasks::moving::destination;
 use crate::tasks::moving::file::{self, Fields, Line, LineCounts, Outline, QueueName, Schedule, Task};
-use crate::tasks::moving::position::{Mark, Position, Prefix};
+use crate::tasks::moving::receipt::Receipt;
+use crate::tasks::moving::source_task::IMPORT_KEY_PREFIX;
 
 #[derive(Args)]
 pub(crate) struct ImportArgs {
     /// File that `codeq export` has written, the dashboard's export of dead letters, or `-` for standard input. Its
     /// tasks keep their tenant, unless --tenant names another one.
     file: PathBuf,
+    /// Import a file a second time, for example after a rehearsal whose tasks you have deleted. To continue this import
+    /// after an interruption, give the same name.
+    #[arg(long, value_name = "NAME")]
+    again: Option<String>,
     #[command(flatten)]
     endpoint: EndpointArgs,
 }
@@ -42,8 +50,32 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
         let input = converted.as_ref().unwrap_or(&input);
         let outline = file::check(input.path())?;
         let endpoint = destination::choose(&args.endpoint, &outline).await?;
-        let Outline { has_tenants, early_policies, .. } = outline;
+        let Outline { has_tenants, early_policies, sources, exports, digest } = outline;
         let client = if has_tenants { endpoint.operator()? } else { endpoint.client(Side::Producer)? };
+        let id_of = |digest: &str| -> [u8; 8] {
+            let hash = Sha256::digest(format!("{digest} {}", args.again.as_deref().unwrap_or_default()));
+            *hash.first_chunk().expect("it has 32 bytes")
+        };
+        let tenants: Vec<Client> = if has_tenants {
+            let clients = sources.iter().flatten().map(|name| endpoint.for_tenant(name).client(Side::Producer));
+            clients.collect::<anyhow::Result<_>>()?
+        } else {
+            vec![client.clone()]
+        };
+        // This one keeps a repeat from setting policies, pauses and schedules, which the operator may have changed since.
+        let receipt = tenants.first().map(|client| Receipt::new(client.clone(), id_of(&digest)));
+        if let Some(receipt) = &receipt
+            && receipt.read().await?
+        {
+            output::data("imported: nothing; the cluster has imported this file before");
+            output::note("note: to create its tasks a second time, add --again NAME");
+            return Ok(());
+        }
+        for export in exports.iter().filter(|export| export.has_numbers) {
+            for tenant in &tenants {
+                Receipt::new(tenant.clone(), id_of(&export.id)).record_gaps(&export.gaps, export.last + 1).await?;
+            }
+        }
         let _notice = Notice::new("the import is incomplete; repeat the command, it creates no duplicates".into());
         let mut import = Import {
             endpoint: &endpoint,
@@ -54,8 +86,8 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
             delivery: Delivery::default(),
             early_policies,
             provisional: BTreeSet::new(),
-            prefix: Prefix::default(),
-            position: Position::beside(input.path()),
+            exports: exports.iter().map(|export| (id_of(&export.id), export.has_numbers)).collect(),
+            is_again: args.again.is_some(),
             tasks: TaskCounts::default(),
             lines: LineCounts::default(),
         };
@@ -63,7 +95,7 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
         let TaskCounts { live, dead, known, expired } = import.tasks;
         import.lines.dead_letters = dead;
         let LineCounts { policies, schedules, .. } = import.lines;
-        let others = import.lines.of_format_all();
+        let others = import.lines.others();
         output::data(&format!(
             "imported: tasks {live}, policies {policies}, schedules {schedules}{others}; \
              tasks that existed: {known}, expired: {expired}"
@@ -71,7 +103,11 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
         if ended.is_err() {
             output::note("note: the import is incomplete; correct the following error, then repeat the command");
         }
-        ended.and_then(|()| Ok(import.position.remove()?))
+        ended?;
+        if let Some(receipt) = receipt {
+            receipt.store(true).await?;
+        }
+        Ok(())
     })
 }
 
@@ -89,9 +125,9 @@ struct Import<'a> {
     early_policies: BTreeMap<QueueName, Fields>,
     /// The queues that have such a policy, until the whole one follows.
     provisional: BTreeSet<QueueName>,
-    /// The lines that were read, including those of `delivery`.
-    prefix: Prefix,
-    position: Position,
+    /// The id of each export until its end, and whether it has numbers.
+    exports: VecDeque<([u8; 8], bool)>,
+    is_again: bool,
     tasks: TaskCounts,
     lines: LineCounts,
 }
@@ -105,54 +141,42 @@ struct ScheduleBody<'a> {
 
 impl Import<'_> {
     async fn run(&mut self, path: &Path) -> Result<(), CommandError> {
-        let imported_lines = self.resume(path).await?;
-        let mut progress = Progress::new();
+        let (mut progress, mut count) = (Progress::new(), 0);
         for line in file::read(path)? {
-            let line = line?;
+            let mut line = line?;
+            let (id, has_numbers) = *self.exports.front().context("the file has changed during the import")?;
+            if let Line::Task(task) | Line::DeadLetter(task) = &mut line {
+                count += 1;
+                task.number = if has_numbers { task.number } else { Some(count) };
+                // The key that the export has generated can still be bound to the task of the first import.
+                if let Some(Value::String(key)) = task.options.get_mut("idempotencyKey")
+                    && self.is_again
+                    && key.starts_with(IMPORT_KEY_PREFIX)
+                {
+                    *key = format!("{IMPORT_KEY_PREFIX}{}:{:016x}", task.id, u64::from_be_bytes(id));
+                }
+            }
             let can_join = match &line {
                 Line::Task(task) => self.delivery.has_room(Kind::of_live(task), task),
                 Line::DeadLetter(task) => self.delivery.has_room(Kind::Dead, task),
                 _ => false,
             };
             if !can_join {
-                self.deliver().await?;
+                std::mem::take(&mut self.delivery).send(&self.client, id, &mut self.tasks).await?;
                 progress.show(&format!("importing: {} tasks", self.tasks.existing()));
             }
-            self.prefix.add(&line);
-            match line {
-                Line::Task(_) | Line::DeadLetter(_) if self.prefix.lines <= imported_lines => {}
-                line => self.apply(line).await?,
-            }
+            self.apply(line).await?;
         }
         Ok(())
-    }
-
-    /// Returns the number of lines that an interrupted import has sent to this cluster, and counts their tasks.
-    async fn resume(&mut self, path: &Path) -> Result<u64, CommandError> {
-        let mut confirmed = Vec::new();
-        for mark in self.position.earlier_marks(path)? {
-            self.enter_tenant(mark.queue.0.clone())?;
-            let path = format!("/v1/codeq/tasks/{}?consistency=linearizable", path_segment(&mark.task));
-            match self.client.send(AnyRequest::get(&path)).await {
-                Ok(_) => confirmed.push(mark),
-                Err(Error::Refused(_)) => break,
-                Err(error) => return Err(error.into()),
-            }
-        }
-        self.enter_tenant(None)?;
-        confirmed.iter().for_each(|mark| self.position.record(mark));
-        let Some(Mark { lines, existing, expired, .. }) = confirmed.pop() else { return Ok(0) };
-        (self.tasks.known, self.tasks.expired) = (existing, expired);
-        output::note(&format!(
-            "note: an earlier import of this file was interrupted; continuing after {existing} tasks"
-        ));
-        Ok(lines)
     }
 
     async fn apply(&mut self, line: Line) -> Result<(), CommandError> {
         match line {
             Line::Begin { tenant, .. } => self.enter_tenant(tenant)?,
-            Line::End { .. } => self.enter_tenant(None)?,
+            Line::End { .. } => {
+                self.exports.pop_front();
+                self.enter_tenant(None)?;
+            }
             Line::Tenant { name } => {
                 self.enter_tenant(Some(name))?;
                 self.lines.tenants += 1;
@@ -215,15 +239,6 @@ impl Import<'_> {
             // The queue has a policy already. The exported policy reports any other reason.
             Err(Error::Refused(_)) => {}
             Err(error) => return Err(error.into()),
-        }
-        Ok(())
-    }
-
-    async fn deliver(&mut self) -> Result<(), CommandError> {
-        if let Some((queue, task)) = std::mem::take(&mut self.delivery).send(&self.client, &mut self.tasks).await? {
-            let (lines, digest, queue) = (self.prefix.lines, self.prefix.digest(), (self.tenant.clone(), queue));
-            let (existing, expired) = (self.tasks.existing(), self.tasks.expired);
-            self.position.record(&Mark { lines, digest, existing, expired, queue, task });
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! `file` defines the lines of the file. The export decides everything: `queue_export` the order of the tasks, and
 //! `source_task` their fields. The import sends the lines in their order: `destination` chooses the tenant, `delivery`
-//! has the requests for tasks, and `position` lets it continue after an interruption. `dashboard_export` converts the
+//! has the requests for tasks, and `receipt` records a complete import. `dashboard_export` converts the
 //! dashboard's file of dead letters.
 
 mod dashboard_export;
@@ -11,8 +11,8 @@ mod destination;
 mod export;
 mod file;
 mod import;
-mod position;
 mod queue_export;
+mod receipt;
 mod source_task;
 
 pub(crate) use export::{ExportArgs, export};

@@ -6,14 +6,12 @@
 //!    Ready ones come in the order of claims.
 //! 4. All other delayed and ready tasks, oldest first. A task that becomes ready meanwhile is still in this list.
 //!
-//! A retry holds up its ordering key, and a new delayed task does not. Format 2 has the attempts of such a retry. In
-//! format 1, the later tasks of its key get its due time instead.
+//! A retry holds up its ordering key, and a new delayed task does not, so the file has the attempts of such a retry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::anyhow;
-use api::time::Time;
 use api::v1::resources::Queue;
 use api::v1::task::Id;
 use client::{AnyRequest, Client, path_segment};
@@ -22,7 +20,7 @@ use crate::output;
 use crate::output::progress::Progress;
 use crate::tasks::call::CommandError;
 use crate::tasks::disk_set::DiskSet;
-use crate::tasks::moving::file::{FORMAT_ALL, Line, Writer};
+use crate::tasks::moving::file::{Line, Writer};
 use crate::tasks::moving::source_task::{
     IMPORT_KEY_PREFIX, creation, dead_letter, is_debounced, obstacles, own_key, with_attempts,
 };
@@ -50,8 +48,6 @@ pub(super) struct QueueExport<'a> {
     dropped_keys: u64,
     /// The ids of the delayed tasks that hold up their ordering keys.
     retries: BTreeSet<String>,
-    /// The ordering keys that a retry holds up, with its due time. Only in format 1.
-    held_until: BTreeMap<String, Time>,
 }
 
 impl<'a> QueueExport<'a> {
@@ -76,33 +72,25 @@ impl<'a> QueueExport<'a> {
             superseded: None,
             dropped_keys: 0,
             retries: BTreeSet::new(),
-            held_until: BTreeMap::new(),
         })
     }
 
-    /// Writes the tasks that `before` counts. The file decides whether that includes dead letters.
+    /// Writes the tasks that `before` counts.
     pub(super) async fn write_tasks(mut self, before: &Queue) -> Result<(), CommandError> {
-        let has_dead = self.file.format == FORMAT_ALL;
-        if has_dead && before.dlq > 0 {
+        if before.dlq > 0 {
             self.write_all(&["DEAD"], "created", |_| true).await?;
         }
         if live_tasks(before) > 0 {
             self.write_live().await?;
         }
         // A lease can have expired meanwhile.
-        if has_dead && before.in_progress > 0 {
+        if before.in_progress > 0 {
             self.write_all(&["DEAD"], "created", |_| true).await?;
         }
         let queue = self.queue;
         if let count @ 1.. = self.dropped_keys {
             output::note(&format!(
                 "warning: the dead letters of {queue} move without their idempotency keys ({count})"
-            ));
-        }
-        if let count @ 1.. = self.held_until.len() {
-            output::note(&format!(
-                "warning: after the move, new tasks of {queue} can overtake the retries of their ordering keys \
-                 ({count}); an export with --dead-letters prevents that"
             ));
         }
         Ok(())
@@ -203,7 +191,7 @@ impl<'a> QueueExport<'a> {
         let mut key = own_key(source).filter(|_| !is_superseded);
         if is_dead {
             self.dropped_keys += u64::from(key.is_some_and(|key| !key.starts_with(IMPORT_KEY_PREFIX)));
-            return self.file.write(&Line::DeadLetter(dead_letter(source)?));
+            return self.file.write(Line::DeadLetter(dead_letter(source)?));
         }
         // A key can be used again after its window. The import would take the second task for a repetition.
         if let Some(own) = &key
@@ -213,20 +201,10 @@ impl<'a> QueueExport<'a> {
             output::note(&format!("warning: {name} moves without its idempotency key, which another task has too"));
         }
         let task = match source.options().ordering_key {
-            Some(name) if self.file.format != FORMAT_ALL => creation(source, key, self.due_time(source, name))?,
             Some(_) if self.is_retry(source) => with_attempts(creation(source, key, source.task().run_at)?, source),
             _ => creation(source, key, source.task().run_at)?,
         };
-        self.file.write(&Line::Task(task))
-    }
-
-    /// Returns when a task with an ordering key becomes ready in format 1.
-    fn due_time(&mut self, source: &ReceivedTask, key: &str) -> Option<Time> {
-        let own = source.task().run_at;
-        if let Some(time) = own.filter(|_| self.is_retry(source)) {
-            self.held_until.entry(key.into()).or_insert(time);
-        }
-        own.max(self.held_until.get(key).copied())
+        self.file.write(Line::Task(task))
     }
 }
 

@@ -67,6 +67,7 @@ pub(super) fn creation(source: &ReceivedTask, key: Option<String>, run_at: Optio
     let headers = headers.into_iter().filter(|(_, value)| !value.is_empty());
     Ok(Task {
         id: id.into(),
+        number: None,
         queue: task.command.into(),
         payload: JsonText(source.members.get("payload").context("the server has not sent a payload")?.clone()),
         options,

@@ -79,7 +79,7 @@ struct Definition {
 pub(super) async fn set(client: &Client, args: &DefinitionArgs) -> Result<(), CommandError> {
     warn_if_similar(client, &args.target.command).await;
     let (given, before) = (args.given()?, args.target.read(client).await.ok());
-    let after = Definition::of(&send(client, args, &given).await?)?;
+    let after = Definition::of(&send(client, args, &given, None).await?)?;
     let Some(before) = before.as_ref().map(Definition::of).transpose()? else { return Ok(()) };
     let lost = |before: Members, given: &Members, after: &Members| {
         let is_kept = |name: &str, value: &RawValue| {
@@ -98,7 +98,8 @@ pub(super) async fn set(client: &Client, args: &DefinitionArgs) -> Result<(), Co
 }
 
 pub(super) async fn edit(client: &Client, args: &DefinitionArgs) -> Result<(), CommandError> {
-    let (given, mut whole) = (args.given()?, Definition::of(&args.target.read(client).await?)?);
+    let (given, stored) = (args.given()?, args.target.read(client).await?);
+    let mut whole = Definition::of(&stored)?;
     if args.cron.is_some() {
         whole.own.remove("intervalSeconds");
     } else if args.every.is_some() {
@@ -114,16 +115,25 @@ pub(super) async fn edit(client: &Client, args: &DefinitionArgs) -> Result<(), C
         whole.task.retain(|known, _| !is_same(known, &name));
         whole.task.insert(name, value);
     }
-    send(client, args, &whole).await.map(drop)
+    send(client, args, &whole, stored.version).await.map(drop)
 }
 
-async fn send(client: &Client, args: &DefinitionArgs, whole: &Definition) -> Result<Schedule<String>, CommandError> {
+/// With `version`, the server refuses to undo a change that another client has made since.
+async fn send(
+    client: &Client,
+    args: &DefinitionArgs,
+    whole: &Definition,
+    version: Option<u64>,
+) -> Result<Schedule<String>, CommandError> {
     let (mut body, mut task) = (whole.own.clone(), whole.task.clone());
     if find(&task, "payload").is_none() {
         task.insert("payload".into(), raw(&()));
     }
     body.insert("task".into(), raw(&task));
-    let answer = client.send(AnyRequest::put(&args.target.path("")).body(raw(&body).to_string().into_bytes())).await?;
+    let request = AnyRequest::put(&args.target.path("")).body(raw(&body).to_string().into_bytes());
+    let request =
+        version.into_iter().fold(request, |request, version| request.header("if-match", &version.to_string()));
+    let answer = client.send(request).await?;
     print_warnings(&answer);
     let schedule = answer.json()?;
     for (flag, date) in [("--start-at", &args.start_at), ("--end-at", &args.end_at)] {

@@ -13,7 +13,7 @@ use client::{AnyRequest, Client, Repeat};
 
 use crate::output;
 use crate::output::table::{cell, cells, columns, json_cell};
-use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::call::{CallArgs, CommandError, call, deletion};
 use crate::tasks::filter::OneQueueArgs;
 use crate::tasks::list::{List, PageArgs};
 use crate::tasks::received::Members;
@@ -101,7 +101,11 @@ pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
             target.call.print(&answer);
             Ok(())
         }),
-        ScheduleCommand::Delete(target) => call(&target.call.endpoint, |client| delete(client, target)),
+        ScheduleCommand::Delete(target) => deletion(
+            &target.call.endpoint,
+            Some(format!("the schedule {} of the queue {}", target.name, target.command)),
+            |client| delete(client, target),
+        ),
     }
 }
 

@@ -25,7 +25,7 @@ use crate::exit::usage_error;
 use crate::headings::Headings;
 use crate::remote::tokens::Side;
 use crate::tasks::call::conclude;
-use crate::tasks::call::{call, call_as};
+use crate::tasks::call::{call, call_as, deletion};
 use crate::tasks::dlq::RedriveArgs;
 use crate::tasks::task::change::{CancelArgs, CancelManyArgs, EditArgs, RedriveOneArgs, cancel_many, edit, redrive};
 use crate::tasks::task::cleanup::{CleanupArgs, clean_up};
@@ -168,7 +168,9 @@ pub(crate) fn run(command: TaskCommand) -> ExitCode {
         }
         TaskCommand::Redrive(args) => redrive(&args),
         TaskCommand::RetryMany(args) => args.run("/v1/codeq/tasks/retry"),
-        TaskCommand::Cleanup(args) => call(&args.call.endpoint, |client| clean_up(client, &args)),
+        TaskCommand::Cleanup(args) => {
+            deletion(&args.call.endpoint, Some("finished tasks of all queues".into()), |client| clean_up(client, &args))
+        }
         TaskCommand::Delete(_) => usage_error(
             "to stop a task, run codeq task cancel ID; to delete it permanently, run codeq queue purge QUEUE --id ID \
              --yes, or for a dead letter codeq dlq purge --id ID --yes",

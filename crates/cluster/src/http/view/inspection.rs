@@ -73,6 +73,8 @@ pub struct Inspection {
     pub free_bytes: Option<u64>,
     /// Other measurements of this node's disk.
     pub measured: Measured,
+    /// The rest of the time for which this node avoids leading, because it has stepped down.
+    pub hold: Millis,
     /// Size of this node's log on disk, in bytes.
     pub log_bytes: u64,
     /// How far the clocks of the other members are ahead of this node's, in milliseconds.
@@ -130,6 +132,7 @@ impl Inspection {
             alarms: Vec::new(),
             free_bytes: None,
             measured: Measured::default(),
+            hold: Millis(0),
             log_bytes: 0,
             skews: BTreeMap::new(),
             zone: String::new(),

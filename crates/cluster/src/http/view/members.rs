@@ -74,6 +74,9 @@ pub struct NodeView {
     pub lag: Option<u64>,
     /// Groups that the member leads, as known to this node.
     pub groups_led: Vec<u16>,
+    /// The rest of the time for which it avoids leading, if it has stepped down. A transfer to it ends that time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold_ms: Option<u64>,
     /// Program version.
     pub build: Option<String>,
     /// Version of the peer protocol.
@@ -238,8 +241,16 @@ impl Inspection {
                 .filter(|_| own)
                 .map(|first| first.applied.0)
                 .or(report.and_then(|report| Some(report.applied.first()?.0))),
-            lag,
+            // A new leader does not know the log of a member that has not answered yet.
+            lag: lag.filter(|_| own || known.is_none_or(|member| member.matched.0 > 0)),
             groups_led: self.groups_led(id),
+            hold_ms: if own {
+                Some(self.hold)
+            } else {
+                report.map(|report| Millis(report.hold.0.saturating_sub(age.unwrap_or_default().0)))
+            }
+            .map(|hold| hold.0)
+            .filter(|ms| *ms > 0),
             build: own.then(|| BUILD.to_owned()).or(report.map(|report| report.build.clone())),
             protocol: own.then_some(PROTOCOL).or(report.map(|report| report.protocol)),
             uptime_ms: own.then_some(self.uptime.0).or(report.map(|report| report.uptime.0)),

@@ -33,6 +33,11 @@ impl Part {
         is_task && !self.is_waiting() && self.tracking.standing != Standing::Superseded
     }
 
+    /// Whether it is a task that waits for others, and then runs.
+    pub(super) fn may_start(&self) -> bool {
+        self.is_waiting() && self.when.is_none() && self.tracking.standing == Standing::Counted
+    }
+
     pub(super) fn can_be_skipped(&self) -> bool {
         let is_stuck = matches!(self.stage, Stage::Waiting(_) | Stage::Held(..) | Stage::Ended { .. });
         is_stuck && self.when.is_none() && !self.has_completed() && !self.tracking.standing.is_left_out()
@@ -87,6 +92,14 @@ impl Batch {
             part.tracking.definition = part.definition().cloned();
             part.tracking.standing = Standing::Blocked;
         });
+    }
+
+    /// Ends a waiting task as cancelled. It keeps no definition, so that no change of its inputs starts it.
+    pub(super) fn cancel_waiting(&mut self, number: u32, step: usize) {
+        self.note_basis(number);
+        self.change(number, |part| part.tracking.definition = None);
+        self.end_unstarted(number);
+        self.follow_change(step);
     }
 
     /// Whether the children of this run no longer count.

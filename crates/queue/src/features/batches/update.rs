@@ -69,6 +69,14 @@ impl<'a> BatchUpdate<'a> {
             BatchOp::Held(held) => self.apply_held(*held),
             // It concerns the held tasks of a shard, not its batches.
             BatchOp::Withdraw { .. } => {}
+            BatchOp::CancelWaiting { tenant, id, number } => {
+                let row = self.batches.find(tenant, id)?.ok_or(Rejection::NoBatch)?;
+                let batch = self.batches.resident.get(row);
+                if batch.is_settled() || !batch.parts().get(*number as usize).is_some_and(Part::may_start) {
+                    return Err(Rejection::RecordChanged);
+                }
+                self.change_batch(row, |batch, rules| batch.cancel_waiting(*number, rules.step));
+            }
             BatchOp::Rerun(rerun) => self.rerun(rerun)?,
             BatchOp::Skip { tenant, id, number } => self.skip(tenant, id, *number)?,
         }

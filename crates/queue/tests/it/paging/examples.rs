@@ -214,6 +214,7 @@ fn a_task_outside_memory_does_not_grow_beyond_the_quota_of_stored_bytes() {
     let ids = create(&mut member, &mail(), 10);
     run(&mut member, &[Op::SetStorageQuota { tenant: "acme", bytes: Some(1) }]).unwrap();
     let growth = encoded(&Op::Edit(Edit {
+        version: None,
         tenant: "acme",
         task: ids[9].key,
         priority: None,

@@ -228,6 +228,7 @@ impl Workload {
         let view = self.task(shard, WAITING)?;
         let (tenant, task, payload) = (&*view.tenant, view.id.key, self.payload());
         let edit = Edit {
+            version: None,
             tenant,
             task,
             priority: self.rng.one_in(3).then(|| self.priority()),

@@ -46,7 +46,10 @@ impl Version {
         match op {
             BatchOp::Add(AddTasks { recognition: Some(_), .. } | AddTasks { keeps_runs: true, .. }) => true,
             BatchOp::Add(request) => self == Version::V0_3 && request.is_extended(),
-            op => matches!(op, BatchOp::Held(_) | BatchOp::Rerun(_) | BatchOp::Skip { .. }),
+            op => matches!(
+                op,
+                BatchOp::Held(_) | BatchOp::Rerun(_) | BatchOp::Skip { .. } | BatchOp::CancelWaiting { .. }
+            ),
         }
     }
 }
