@@ -3,8 +3,7 @@ import type { Locator, Page } from "@playwright/test";
 
 import type { Schedule, Task, TaskPage } from "../src/types";
 import { TOKENS } from "./support/cluster.ts";
-import { create, expect, open, send, test, work } from "./support/dashboard.ts";
-import { call } from "./support/traffic.ts";
+import { create, expect, open, run, send, test, work } from "./support/dashboard.ts";
 import { claim } from "./support/worker.ts";
 
 const button = (within: Page | Locator, name: string): Locator => within.getByRole("button", { name, exact: true });
@@ -144,7 +143,7 @@ test("concurrent edits", async ({ dashboard, cluster }) => {
 
   await button(dashboard, "Edit").click();
   await expect(dashboard.getByRole("dialog")).toBeVisible();
-  await call(cluster.url, TOKENS.admin, `v1/codeq/${schedule}`, undefined, undefined, "DELETE");
+  await run(`codeq schedule delete ${command} yearly --tenant acme --endpoints ${cluster.url}`);
   await button(dashboard, "Save").click();
   await expect(dashboard.getByRole("dialog")).toContainText("The schedule was deleted");
   await dashboard.keyboard.press("Escape");
