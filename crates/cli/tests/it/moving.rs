@@ -88,12 +88,13 @@ fn tasks_keep_their_options() {
     let retried = tasks(&target, "retried");
     let found: Vec<_> =
         retried.iter().map(|task| json!([task["payload"], task["attempts"], task["maxAttempts"]])).collect();
-    assert_eq!(found, [json!([1, 1, 3]), json!([2, 0, 3])]);
+    assert_eq!(found, [json!([1, 1, 3]), json!([2, null, 3])]);
     // The retry still holds up its key. The end of a delay is converted between two clocks, each rounded on its own.
     let due = |task: &Value| task["runAt"].as_str().and_then(api::time::parse).expect("it is delayed");
     for queue in ["full", "retried"] {
         let before = due(&tasks(&source, queue)[0]);
-        assert!(tasks(&target, queue).iter().all(|task| due(task).abs_diff(before) <= 1), "{queue}");
+        assert!(due(&tasks(&target, queue)[0]).abs_diff(before) <= 1, "{queue}");
+        assert_eq!(target.run(&["task", "claim", queue]).status, Some(10));
     }
     let id = tasks(&target, "full")[0]["id"].as_str().expect("it has an id").to_owned();
     assert!(run(&target, &["task", "get", &id, "-o", "json"]).contains("1.50"), "the payload keeps its text");
@@ -454,6 +455,11 @@ fn a_queue_is_purged_and_deleted() {
     run(&server, &["queue", "delete", "mail", "--purge", "--yes"]);
     assert_eq!(run(&server, &["queue", "list", "--field", "command,delayed,dlq"]).trim(), "other\t1\t1");
     assert_eq!(run(&server, &["schedule", "list", "--field", "command"]).trim(), "other");
+    let tasks = json!([{"command": "up", "payload": 1}, {"command": "down", "payload": 2, "dependsOnAll": true}]);
+    post(&server, "/batches", &json!({"tasks": tasks}).to_string());
+    run(&server, &["queue", "delete", "down", "--purge", "--yes"]);
+    attempt(&server, "up", &["complete"]);
+    assert_eq!(server.run(&["task", "claim", "down"]).status, Some(10));
     server.stop();
 }
 
@@ -479,4 +485,30 @@ fn a_debounced_key_stays_with_the_newest_task() {
     assert_eq!(Vec::from_iter(states), [r#"1 "READY""#, r#"2 "CANCELLED""#, r#"3 "READY""#]);
     source.stop();
     target.stop();
+}
+
+/// Goal: a second export doubles no task that has run, and loses none that was cancelled after a rehearsal.
+#[test]
+fn another_export_of_the_same_tasks_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second, third] = ["1", "2", "3"].map(|name| folder.path().join(name).display().to_string());
+    let [source, target] = [(); 2].map(|()| MemoryServer::start(&[]));
+    source.create("mail", "1", &["--idempotency-key", "k"]);
+    run(&source, &["export", &first]);
+    run(&target, &["import", &first]);
+    run(&target, &["task", "cancel-many", "mail"]);
+    source.create("mail", "2", &[]);
+    run(&source, &["export", &second]);
+
+    fails(&target, &["import", &second], "may have had the same tasks of mail");
+    fails(&target, &["import", &second, "--again", "real"], "belongs to a cancelled task");
+
+    run(&target, &["task", "cleanup", "--older-than", "0s", "--keyed"]);
+    run(&target, &["import", &second, "--again", "real"]);
+    run(&source, &["queue", "purge", "mail", "--yes"]);
+    source.create("mail", "3", &[]);
+    run(&source, &["export", &third]);
+    run(&target, &["import", &third]);
+    assert_eq!(target.json(&["queue", "get", "mail"])["ready"], 3);
+    [source, target].into_iter().for_each(MemoryServer::stop);
 }

@@ -1,6 +1,6 @@
 //! The requests with which an import creates tasks and dead letters.
 
-use anyhow::{anyhow, bail};
+use anyhow::{anyhow, bail, ensure};
 use client::{AnyRequest, Client, Problem, Repeat};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -151,7 +151,12 @@ impl TaskCounts {
         let Task { id, queue, .. } = task;
         let Problem { code, field, detail, error, .. } = parse(result)?;
         match (code.as_str(), kind) {
-            ("", _) if find(result, "replayed") == Some("true") => self.known += 1,
+            ("", _) if find(result, "replayed") == Some("true") => {
+                let advice = "free the keys with codeq task cleanup --older-than 0s --keyed, or remove the line";
+                let is_cancelled = find(result, "task.state") == Some("\"CANCELLED\"");
+                ensure!(!is_cancelled, "the key of task {id} of {queue} belongs to a cancelled task; {advice}");
+                self.known += 1;
+            }
             ("sequence_settled", _) => self.known += 1,
             ("", Kind::Live | Kind::Retry) => self.live += 1,
             ("", Kind::Dead) => self.dead += 1,

@@ -291,6 +291,8 @@ pub(super) struct Export {
     /// The number of its last task, and the earlier ones whose lines were removed.
     pub(super) last: u64,
     pub(super) gaps: Vec<Range<u64>>,
+    /// For each queue and each shard of its cluster: the keys of the oldest and the newest task.
+    pub(super) spans: BTreeMap<QueueName, BTreeMap<String, (u64, u64)>>,
 }
 
 /// Checks that a file is an export with its last line. Users remove or add other lines, so that causes only a warning.
@@ -308,13 +310,21 @@ pub(super) fn check(path: &Path) -> anyhow::Result<Outline> {
     for line in lines {
         let line = line?;
         digest.update(serde_json::to_vec(&line)?);
-        if let Line::Task(Task { id, number: Some(number), .. })
-        | Line::DeadLetter(Task { id, number: Some(number), .. }) = &line
+        if let Line::Task(Task { id, queue, number: Some(number), .. })
+        | Line::DeadLetter(Task { id, queue, number: Some(number), .. }) = &line
         {
             let advice = "restore the order of the lines, or remove number from the lines that you have added";
             ensure!(export.last < *number, "task {id} of {name} does not have the next number; {advice}");
             export.gaps.extend(Some(export.last + 1..*number).filter(|gap| !gap.is_empty()));
             export.last = *number;
+            // An id begins with its cluster and its shard, and ends with a key that grows.
+            if let Some((shard, key)) = id.split_at_checked(18)
+                && let Ok(key) = u64::from_str_radix(&key.replace('-', ""), 16)
+            {
+                let spans = export.spans.entry((tenant.clone(), queue.clone())).or_default();
+                let span = spans.entry(shard.into()).or_insert((key, key));
+                *span = (span.0.min(key), span.1.max(key));
+            }
         }
         if let Line::End { counts: Some(exported), .. } = &line {
             for ((kind, found), (_, exported)) in counts.named().into_iter().zip(exported.named()) {

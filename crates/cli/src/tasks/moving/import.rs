@@ -56,13 +56,13 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
             let hash = Sha256::digest(format!("{digest} {}", args.again.as_deref().unwrap_or_default()));
             *hash.first_chunk().expect("it has 32 bytes")
         };
-        let tenants: Vec<Client> = if has_tenants {
-            let clients = sources.iter().flatten().map(|name| endpoint.for_tenant(name).client(Side::Producer));
-            clients.collect::<anyhow::Result<_>>()?
-        } else {
-            vec![client.clone()]
+        let client_of = |tenant: &Option<String>| match tenant {
+            Some(name) if has_tenants => endpoint.for_tenant(name).client(Side::Producer),
+            _ => Ok(client.clone()),
         };
-        // This one keeps a repeat from setting policies, pauses and schedules, which the operator may have changed since.
+        let mut tenants: Vec<Client> = sources.iter().map(client_of).collect::<anyhow::Result<_>>()?;
+        tenants.extend((tenants.is_empty() && !has_tenants).then(|| client.clone()));
+        // It keeps a repeat from setting policies, pauses and schedules, which the operator may have changed since.
         let receipt = tenants.first().map(|client| Receipt::new(client.clone(), id_of(&digest)));
         if let Some(receipt) = &receipt
             && receipt.read().await?
@@ -72,6 +72,10 @@ pub(crate) fn import(args: &ImportArgs) -> ExitCode {
             return Ok(());
         }
         for export in exports.iter().filter(|export| export.has_numbers) {
+            for ((tenant, queue), spans) in &export.spans {
+                let receipt = Receipt::new(client_of(tenant)?, id_of(&format!("queue {queue}")));
+                receipt.record_spans(&export.id, queue, spans).await?;
+            }
             for tenant in &tenants {
                 Receipt::new(tenant.clone(), id_of(&export.id)).record_gaps(&export.gaps, export.last + 1).await?;
             }
@@ -148,8 +152,9 @@ impl Import<'_> {
             if let Line::Task(task) | Line::DeadLetter(task) = &mut line {
                 count += 1;
                 task.number = if has_numbers { task.number } else { Some(count) };
-                // The key that the export has generated can still be bound to the task of the first import.
-                if let Some(Value::String(key)) = task.options.get_mut("idempotencyKey")
+                let generated = || json!(format!("{IMPORT_KEY_PREFIX}{}", task.id));
+                // Such a key can still be bound to the task of the first import.
+                if let Value::String(key) = task.options.entry("idempotencyKey".into()).or_insert_with(generated)
                     && self.is_again
                     && key.starts_with(IMPORT_KEY_PREFIX)
                 {

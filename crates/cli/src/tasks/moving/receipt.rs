@@ -1,5 +1,6 @@
 //! What a tenant remembers of imports in its values. The sessions of its shards know only how far an import has come.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::anyhow;
@@ -13,7 +14,10 @@ use crate::tasks::call::CommandError;
 /// The longest lifetime of a value, in seconds.
 const KEPT_SECONDS: u64 = 3_650 * 24 * 3_600;
 
-/// A value under the digest of a complete file, or under the id of an export from which lines were removed.
+/// What to do if the cluster cannot know which tasks of a file it has.
+const ADVICE: &str = "keep only the tasks that the cluster lacks in the file, and add --again with a new name";
+
+/// A value about a complete file, about an export from which lines were removed, or about a queue.
 pub(super) struct Receipt {
     /// A client of the tenant that keeps the value.
     client: Client,
@@ -38,6 +42,28 @@ impl Receipt {
         Ok(())
     }
 
+    /// Records up to which tasks `export` has a queue. Refuses it if another export has had tasks that are as new,
+    /// because these have other numbers there.
+    pub(super) async fn record_spans(
+        &self,
+        export: &str,
+        queue: &str,
+        spans: &BTreeMap<String, (u64, u64)>,
+    ) -> Result<(), CommandError> {
+        let mut newest: BTreeMap<String, (u64, String)> = self.read().await?;
+        for (shard, (first, last)) in spans {
+            let (known, by) = newest.entry(shard.clone()).or_insert((0, export.into()));
+            if first <= known && by != export {
+                return Err(anyhow!(
+                    "an earlier import of another export may have had the same tasks of {queue}; {ADVICE}"
+                )
+                .into());
+            }
+            (*known, *by) = (*last.max(known), export.into());
+        }
+        self.store(newest).await
+    }
+
     /// Records the numbers that a file leaves out before `end`. Refuses it if it has one that an earlier file has left
     /// out, because the session would take that task for imported.
     pub(super) async fn record_gaps(&self, gaps: &[Range<u64>], end: u64) -> Result<(), CommandError> {
@@ -47,9 +73,8 @@ impl Receipt {
             let around = gaps.get(gaps.partition_point(|own| own.end <= gap.start));
             let present = around.filter(|own| own.start <= gap.start).map_or(gap.start, |own| own.end);
             if present < gap.end.min(end) {
-                let advice = "keep only the tasks that the cluster lacks in the file, and add --again NAME";
                 return Err(
-                    anyhow!("an earlier import of this export has left out task number {present}; {advice}").into()
+                    anyhow!("an earlier import of this export has left out task number {present}; {ADVICE}").into()
                 );
             }
             all.extend(Some(gap.start.max(end)..gap.end).filter(|later| !later.is_empty()));
