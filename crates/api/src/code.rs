@@ -176,7 +176,7 @@ codes! {
     OperationState "operation_state" 409 "operation in wrong state";
     /// The task has not finished, so it cannot be redriven.
     NotFinished "not_finished" 409 "task not finished";
-    /// The policy does not have the version in `If-Match`. Read it again, then repeat the change.
+    /// The policy, schedule or task does not have the version in `If-Match`. Read it again, then repeat.
     VersionMismatch "version_mismatch" 409 "version mismatch";
     /// The batch is sealed or cancelled, so no tasks can be added. Create another batch.
     BatchSealed "batch_sealed" 409 "batch sealed";

@@ -81,7 +81,9 @@ impl Issuer {
         else {
             return Ok(());
         };
-        let question = Question { digest: digest_of(token), claims: &read.claims, access_token, until };
+        let is_access_token = token.split_once(CARRIES).is_some_and(|(own, _)| own == access_token);
+        let question =
+            Question { digest: digest_of(token), claims: &read.claims, access_token, is_access_token, until };
         user_info.fetch(&self.client, &question, now()).await
     }
 

@@ -52,6 +52,8 @@ pub(crate) struct Question<'a> {
     pub(crate) digest: TokenDigest,
     pub(crate) claims: &'a Map<String, Value>,
     pub(crate) access_token: &'a str,
+    /// Whether the token is that access token itself.
+    pub(crate) is_access_token: bool,
     /// The time until which the token is accepted, in seconds since 1970.
     pub(crate) until: u64,
 }
@@ -136,7 +138,7 @@ impl Answer {
 
 /// The inner error refuses the token. The outer one is a failure of the issuer.
 async fn ask(client: &IssuerClient, question: &Question<'_>) -> Result<Result<Box<[u8]>, &'static str>, String> {
-    if !question.is_own_access_token() {
+    if !question.is_access_token && !question.is_own_access_token() {
         return Ok(Err("it has no claim at_hash that matches its access token, which userInfo requires"));
     }
     let (connection, document) = client.discover().await?;

@@ -123,8 +123,7 @@ impl BulkSteps {
 
     /// Runs the next step of an operation. Returns `false` if it failed and must be retried.
     async fn advance(&mut self, shard: ShardId, operation: &Operation) -> bool {
-        let (key, notes) = ((shard, operation.id), Notes::of(operation));
-        let operation = &notes.backdate(shard, operation);
+        let key = (shard, operation.id);
         let mut plan = match plan_of(operation, self.rate_max) {
             Ok(plan) => plan,
             Err(problem) => {
@@ -160,7 +159,8 @@ impl BulkSteps {
         let Some((found, places, reached)) = self.find(shard, listing).await else { return false };
         let Some(run) = self.runs.get_mut(&key) else { return false };
         let Some(mut page) = run.ahead.page(operation, found, places, &reached) else { return true };
-        notes.bound(shard, operation, &mut page);
+        let notes = Notes::of(operation);
+        page.tasks.retain(|task| notes.allow(task));
         run.due = Instant::now() + pace;
         run.last_step = Some((Instant::now(), operation.processed));
         if plan.asks_batches() {

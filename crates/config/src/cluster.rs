@@ -93,7 +93,7 @@ pub(crate) fn decide(
         let what =
             format!("the peer port {listen} has no authentication: every host that can connect to it can {risk}");
         // A running cluster gains its first secret in two rounds. In the first, its nodes only accept the secret.
-        notices.push(match values.is_given(ACCEPTED) {
+        notices.push(match values.is_given(ACCEPTED) && recorded.is_some() {
             true => Notice::warning(format!("{what}; set {SECRET} when all nodes have {ACCEPTED}")),
             false => Notice::weakness(format!(
                 "{what}; set {SECRET} or {CERT}, or cluster.raft = false for a single node. In a running cluster, set \

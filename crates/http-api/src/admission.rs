@@ -76,6 +76,10 @@ pub(super) async fn admit(
     if matched.route.is_destructive && tenant.is_none() && principal.may(Action::Operate) && !state.auth.is_open() {
         Box::pin(ctx.service.queues.tenants.check_is_only(&principal.tenant)).await?;
     }
+    if changes && head.headers.contains_key(hyper::header::IF_MATCH) && !matched.route.query.contains(&"ifMatch") {
+        let detail = "this route checks no version, so it would also change a newer one; remove If-Match";
+        return Err(Box::new(Problem::new(Code::InvalidField, detail).field("If-Match")));
+    }
     if settings.read_only && matched.changes_the_cluster() {
         let detail = "this node accepts no cluster actions (readOnly); use another node";
         return Err(Box::new(Problem::new(Code::ReadOnlyNode, detail)));

@@ -216,7 +216,9 @@ impl EndpointArgs {
     }
 
     fn tls(&self) -> Result<Option<ClientTls>> {
-        let ca = self.trust.ca.clone().or(profile::read(self.named_profile())?.ca);
+        let profile = profile::read(self.named_profile())?;
+        let is_of_profile = self.named_profile().is_some() || self.endpoints()? == profile.endpoints;
+        let ca = self.trust.ca.clone().or(profile.ca.filter(|_| is_of_profile));
         TrustArgs { ca, ..self.trust.clone() }.read()
     }
 

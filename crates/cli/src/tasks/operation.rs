@@ -217,8 +217,8 @@ fn notes(operation: &Operation<String>) -> Vec<String> {
     }
     if let Some(count) = operation.in_batches.filter(|_| operation.kind.ends_with(".purge")) {
         notes.push(format!(
-            "warning: the purge includes tasks of batches: {count}; tasks that depend on them cannot start until you \
-             run codeq batch skip. To find the batches, run codeq batch list --state FAILED"
+            "warning: the purge includes tasks of batches: {count}; their dependents follow ifFailed, or wait for \
+             codeq batch skip. To find the batches, run codeq batch list --state FAILED"
         ));
     }
     notes

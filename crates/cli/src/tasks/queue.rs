@@ -148,6 +148,8 @@ pub(crate) fn run(command: &QueueCommand) -> ExitCode {
                 // The first try reveals any other obstacle before a task is purged.
                 match delete().await {
                     Err(error) if *purge && error.code() == "queue_not_empty" => purge_all(&client, target).await?,
+                    // Tasks that wait in batches are no obstacle, but would create the queue again.
+                    Ok(_) if *purge => return purge_waiting(&client, target).await,
                     deleted => return Ok(deleted.map(drop)?),
                 }
                 delete().await?;
@@ -170,9 +172,13 @@ async fn purge_all(client: &Client, queue: &QueueArgs) -> Result<(), CommandErro
     for schedule in schedules.all::<Schedule<String>>(client).await? {
         client.delete_schedule(command, &schedule.name).await?;
     }
-    run_to_end(client, &queue.path("/purge"), &json!({"confirm": command})).await?;
+    purge_waiting(client, queue).await?;
     let dead = json!({"confirm": "purge", "filter": {"command": command}});
     run_to_end(client, "/v1/codeq/dlq/purge", &dead).await
+}
+
+async fn purge_waiting(client: &Client, queue: &QueueArgs) -> Result<(), CommandError> {
+    run_to_end(client, &queue.path("/purge"), &json!({"confirm": queue.command})).await
 }
 
 fn list(args: &ListArgs) -> ExitCode {

@@ -100,7 +100,6 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
         for line in ["queue pause mail", "queue resume mail", "dlq redrive mail --dry-run"] {
             by("application", line);
         }
-        assert_eq!(folder.run("dlq purge mail --yes --token-file c/application.token", &at).status, Some(5));
         for line in ["task claim sms", "dlq redrive mail", "queue pause mail", "snapshot save backup.tar"] {
             let refused = folder.run(&format!("{line} --token-file c/producer.token"), &at);
             assert_eq!(refused.status, Some(5), "{line}: {refused:?}");
@@ -108,7 +107,7 @@ fn each_format_starts_a_strict_server_whose_tokens_work() {
         for line in ["task create sms 1", "task claim sms", "schedule set sms nightly 1 --cron @yearly"] {
             by("application", line);
         }
-        for line in ["dlq redrive mail", "queue pause mail", "snapshot save backup.tar"] {
+        for line in ["dlq purge mail --yes", "queue policy set mail --max-attempts 1", "snapshot save backup.tar"] {
             let refused = folder.run(&format!("{line} --token-file c/application.token"), &at);
             assert_eq!(refused.status, Some(5), "{line}: {refused:?}");
         }

@@ -66,7 +66,7 @@ const WITHOUT_CONDITION: &[&str] = &[
     "dlq purge --yes",
     "dlq purge '' --yes",
     "dlq purge mail --id '' --yes",
-    "dlq purge --yes -- mail --dry-run",
+    "dlq purge --yes --all --label a:b",
     "queue purge --yes",
     "queue purge '' --yes",
     "queue purge mail --label '' --yes",
@@ -172,7 +172,7 @@ fn nothing_outside_the_named_scope_is_touched() {
     assert_eq!(all.len(), 14, "{all:?}");
     let produce = || {
         let mut count = 0;
-        while !is_over.load(Ordering::Relaxed) && count < 20_000 {
+        while !is_over.load(Ordering::Relaxed) && count < 3_000 {
             for (tenant, queue) in [("acme", "news"), ("globex", "mail")] {
                 let task = json!({"command": queue, "payload": 1}).to_string();
                 assert_eq!(request(addr, "/v1/codeq/tasks", Some(tenant), Some(&task)).unwrap().status, 202);

@@ -60,10 +60,9 @@ fn a_purge_without_a_condition_names_the_flag() {
         assert!(refused.status != Some(0) && refused.output.contains(reason), "{line}: {refused:?}");
     }
     let scope = "dead letters of all queues in the tenant default";
-    assert_eq!(
-        said(&server, "dlq purge --all --yes --field state"),
-        format!("deleting {scope}\nSUCCEEDED\ndeleted {scope}")
-    );
+    // The order between standard output and standard error is open.
+    let output = said(&server, "dlq purge --all --yes --field state");
+    assert!(output.contains("SUCCEEDED") && output.matches(scope).count() == 2, "{output}");
     server.stop();
 }
 

@@ -40,8 +40,8 @@ fn codeq_s_environment_starts_it_unchanged() {
         let (bind, list) = (format!(":{peers}"), format!("node-a=node-a:{peers}"));
         let environment = [
             ("PORT", port.as_str()),
-            ("ENV", "production"),
-            ("LOG_LEVEL", "warn"),
+            ("ENV", "dev"),
+            ("LOG_LEVEL", "info"),
             ("LOG_FORMAT", "json"),
             ("PERSISTENCE_PROVIDER", "pebble"),
             ("PERSISTENCE_CONFIG", &persistence),
@@ -50,7 +50,6 @@ fn codeq_s_environment_starts_it_unchanged() {
             ("RAFT_BIND_ADDR", bind.as_str()),
             ("RAFT_PEERS", &list),
             ("RAFT_BOOTSTRAP", "true"),
-            ("ENV", "dev"),
             ("RAFT_MUX_ENABLED", "true"),
             ("PRODUCER_AUTH_PROVIDER", "static"),
             ("PRODUCER_AUTH_CONFIG", producer),
@@ -74,7 +73,7 @@ fn codeq_s_environment_starts_it_unchanged() {
         let line: serde_json::Value = serde_json::from_str(line).expect("every line is JSON");
         assert!(["ts", "level", "target", "msg"].iter().all(|name| line[name].is_string()), "{line}");
     }
-    assert!(server.output.contains("weak token"), "{}", server.output);
+    assert!(server.output.contains("appears in public examples"), "{}", server.output);
     assert_eq!(request(&addr, "/v1/codeq/tasks", None, Some(CREATE)).unwrap().status, 401);
     let created = request(&addr, "/v1/codeq/tasks", Some("dev-token"), Some(CREATE)).unwrap();
     assert_eq!((created.status, &created.json()["tenantId"]), (202, &"dev-tenant".into()));

@@ -156,7 +156,6 @@ fn a_certificate_that_ends_soon_is_an_alarm() {
         let issued = authority.issue(&["127.0.0.1"], Usage::Server, Validity { from: -1, to: days });
         let Issued { certificate, key: own_key } = issued.expect("it is a name");
         write(&key, &own_key);
-        std::fs::set_permissions(&key, PermissionsExt::from_mode(0o600)).expect("the file is ours");
         write(&cert, &certificate);
     };
     renew(13);
@@ -164,14 +163,12 @@ fn a_certificate_that_ends_soon_is_an_alarm() {
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).expect("it is ours");
     let data = path("data");
     let args = ["serve", "--http-addr", "127.0.0.1:0", "--data-dir", &data, "--http-cert", &cert, "--http-key", &key];
+    let refused = run(&args, &[]);
+    assert!(refused.output.contains(&format!("{key} contains a secret and is readable by all users")), "{refused:?}");
+    std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).expect("it is ours");
     let mut server = Codeq::start(&args, &[]);
     let line = server.wait_for("server.started");
     let url = line.split("listens on ").nth(1).and_then(|rest| rest.split(',').next()).expect("it says where");
-    assert!(
-        server.output.contains(&format!("{key} contains a secret and is readable by all users")),
-        "{}",
-        server.output
-    );
     let status = || run(&["status", "--endpoints", url, "--ca", &ca], &[]).output;
     // The alarm may precede the start message.
     let raised = server.output.lines().find(|line| line.contains("alarm.raised")).map(str::to_owned);

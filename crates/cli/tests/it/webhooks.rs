@@ -36,7 +36,7 @@ fn a_waiting_result_survives_the_leader_and_is_sent_again() {
     let (three, folder) = (Three::new(), tempfile::tempdir().unwrap());
     let (list, keys) = (three.list(), folder.path().join("keys"));
     std::fs::write(&keys, "a key of more than 24 bytes").unwrap();
-    let mut flags = words("--shards 1 --webhook-targets 127.0.0.1/32");
+    let mut flags = words("--env dev --shards 1 --webhook-targets 127.0.0.1/32");
     flags.extend(["--initial-cluster", &list, "--webhook-tenant-keys-file", keys.to_str().unwrap()]);
     let mut nodes: Vec<Codeq> = (0..3).map(|place| three.start(place, &flags)).collect();
     (0..3).for_each(|place| ready(&three.addr(place)));

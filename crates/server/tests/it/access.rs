@@ -57,14 +57,14 @@ async fn a_token_is_compared_exactly() {
 async fn sides_may_be_missing_or_joined() {
     let all = worker("acme", &["*"], &SCOPES);
     let server = Running::start(settings_with_tokens(Some(ADMIN), None)).await;
-    let rights = "+ workers? workers? workers? workers? workers? workers? + + role role role role +";
+    let rights = "+ workers? workers? workers? workers? workers? workers? + + role role role role role";
     check(&server.with_token("p-token"), rights).await;
     server.stop().await;
 
     let server = Running::start(settings_with_tokens(None, Some(&all))).await;
-    check(&server.with_token("w-token"), "producers? + + + + + + + producers? role role role role +").await;
+    check(&server.with_token("w-token"), "producers? + + + + + + + producers? role role role role role").await;
     let unknown = "unknown unknown unknown unknown unknown unknown";
-    let rights = format!("producers? {unknown} unknown producers? unknown unknown unknown unknown +");
+    let rights = format!("producers? {unknown} unknown producers? unknown unknown unknown unknown unknown");
     check(&server.with_token("p-token"), &rights).await;
     server.stop().await;
 
@@ -73,13 +73,13 @@ async fn sides_may_be_missing_or_joined() {
         joined.auth.allow_producer_as_worker = true;
         let server = Running::start(joined).await;
         let client = server.with_token("p-token");
-        check(&client, "+ + + + + + + + + role role role role +").await;
+        check(&client, "+ + + + + + + + + role role role role role").await;
         let id = client.create(json!({"command": "any-queue", "payload": 1})).await;
         let task = client.post("/tasks/claim", json!({"commands": ["any-queue"]})).await.expect(200);
         assert_eq!((text(&task, "id"), text(&task, "workerId")), (&*id, "boss"));
         let of_workers =
             if workers.is_some() { unknown } else { "workers? workers? workers? workers? workers? workers?" };
-        let rights = format!("unknown {of_workers} unknown unknown unknown unknown unknown unknown +");
+        let rights = format!("unknown {of_workers} unknown unknown unknown unknown unknown unknown unknown");
         check(&server.with_token("unknown"), &rights).await;
         server.stop().await;
     }

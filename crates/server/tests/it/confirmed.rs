@@ -133,8 +133,39 @@ async fn an_edit_undoes_no_change_of_a_schedule_and_no_deletion() {
     let second = change(&client, "PUT", path, &first, body(2)).await.expect(200)["version"].to_string();
     change(&client, "PUT", path, &first, body(3)).await.problem(409, "version_mismatch");
     assert_eq!(client.get(path).await.expect(200)["task"]["payload"], 2);
+    client.header("If-Match", &first).send("DELETE", path, None).await.problem(400, "invalid_field");
     assert_eq!(client.send("DELETE", path, None).await.status, 204);
     change(&client, "PUT", path, &second, body(3)).await.problem(409, "version_mismatch");
     assert_eq!(client.get(path).await.status, 404);
+    server.stop().await;
+}
+
+/// Goal: an older task that matches only since the dry run stays. One that has waited in its batch then is taken from
+/// its queue, and one that was added to the batch later stays.
+#[tokio::test]
+async fn a_bound_is_a_set_of_tasks() {
+    let server = Running::open().await;
+    let client = server.client();
+    let leased = client.create(json!({"command": "mail", "payload": 1})).await;
+    client.post("/tasks/claim", json!({"commands": ["mail"], "leaseSeconds": 600})).await.expect(200);
+    let after = |name: &str| json!({"command": "mail", "payload": 2, "dependsOn": [name]});
+    let first = |name: &str| json!({"name": name, "command": name, "payload": 3});
+    let batch = json!({"open": true, "tasks": [first("a"), first("b"), after("a")]});
+    let batch = client.post("/batches", batch).await.expect(201);
+    let purge = json!({"confirm": "mail"});
+    let counted = run(&client, "/queues/mail/purge", with(purge.clone(), "dryRun", &json!(true))).await;
+    let later = client.create(json!({"command": "clock", "payload": 0, "delaySeconds": 0.01})).await;
+    client.until_state(&later, "READY").await;
+    client.post(&format!("/tasks/{leased}/abandon"), json!({})).await.expect(200);
+    let id = text(&batch, "batchId");
+    client.post(&format!("/batches/{id}/tasks"), json!({"tasks": [after("b")]})).await.expect(200);
+    crate::batches::work(&client, "a", &json!({})).await;
+    harness::until("the counted task enters its queue", || client.depths("mail"), |depths| depths[0] == 2).await;
+
+    let done = run(&client, "/queues/mail/purge", with(purge, "dryRunId", &counted["operationId"])).await;
+
+    assert_eq!((numbers(&counted), numbers(&done)), ([1, 1, 0], [1, 1, 0]));
+    assert_eq!((client.depths("mail").await[0], &client.task(&leased).await["state"]), (1, &json!("READY")));
+    assert_eq!(client.task(&format!("{id}.3")).await["state"], "WAITING");
     server.stop().await;
 }

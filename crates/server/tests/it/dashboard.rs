@@ -138,7 +138,10 @@ async fn permissions_have_reasons() {
     };
     let server = Running::start(settings_with_tokens(Some(ADMIN), None)).await;
     let me = server.with_token("p-token").get("/ui/me").await.expect(200);
-    assert_eq!(allowed(&me), ["clusterView", "delete", "operate", "produce", "view", "viewPayloads"]);
+    assert_eq!(
+        allowed(&me),
+        ["administer", "clusterView", "delete", "inspect", "operate", "produce", "view", "viewPayloads"]
+    );
     assert_eq!((text(&me, "signIn"), text(&me, "subject"), text(&me, "tenantId")), ("header", "boss", "acme"));
     assert!(text(&me["permissions"]["clusterOperate"], "reason").contains("operator or admin"), "{me}");
     server.stop().await;
@@ -149,7 +152,7 @@ async fn permissions_have_reasons() {
     let me = server.client().get("/ui/me").await.expect(200);
     assert_eq!(
         (allowed(&me), text(&me, "signIn")),
-        (vec!["clusterView".into(), "view".into(), "viewPayloads".into()], "none")
+        (vec!["clusterView".into(), "inspect".into(), "view".into(), "viewPayloads".into()], "none")
     );
     let task = json!({"command": "mail", "payload": 1});
     page(&server, &server.client()).post("/tasks", task.clone()).await.problem(403, "dashboard_read_only");

@@ -224,12 +224,13 @@ async fn issuers_are_discovered() {
     let key = SigningKey::new("one", "EdDSA");
     let keys = KeyServer::start(&[&key]).await;
     let [plain, other] = ["/plain", "/other/"].map(|path| keys.announce(path));
-    let yaml = format!("auth:\n  issuers: ['{plain}', {{issuer: '{other}', audience: [a, b]}}]");
-    let server = Running::start(settings_of(&yaml)).await;
+    let rules = ["producer", "worker"].map(|role| json!({"tenant": "acme", "role": role, "queues": "*"}));
+    let issuers = json!([{"issuer": plain, "rules": rules}, {"issuer": other, "audience": ["a", "b"], "rules": rules}]);
+    let server = Running::start(settings_of(&json!({"auth": {"issuers": issuers}}).to_string())).await;
     for (issuer, audience, expected) in [(&plain, "codeq", 200), (&other, "b", 200), (&plain, "a", 401)] {
         assert_eq!(status(&server, &key.token(&json!({"iss": issuer, "aud": audience}))).await, expected);
     }
-    let claims = json!({"iss": plain, "aud": "codeq", "scope": "codeq:claim", "eventTypes": ["*"]});
+    let claims = json!({"iss": plain, "aud": "codeq"});
     let client = server.with_token(&key.token(&claims));
     let id = client.create(json!({"command": "mail", "payload": 1})).await;
     assert_eq!(client.post("/tasks/claim", json!({})).await.expect(200)["id"], id);

@@ -13,7 +13,7 @@ use crate::server::{Running, provider, settings};
 #[tokio::test]
 async fn a_token_has_its_burst() {
     let member = |token: &str| {
-        let claims = json!({"tenantId": "acme", "role": "admin"});
+        let claims = json!({"tenantId": "acme", "role": "admin", "clusterRole": "metrics"});
         let config = json!({"token": token, "scopes": ["codeq:claim"], "eventTypes": ["*"], "raw": claims});
         json!({"type": "static", "config": config})
     };

@@ -22,6 +22,7 @@ pub(crate) fn settings_of(yaml: &str) -> Settings {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("codeq.yaml");
     std::fs::write(&file, yaml).expect("it is written");
+    std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o600)).expect("it is ours");
     let inputs = Inputs { flags: vec![("config".into(), file.display().to_string())], ..Inputs::default() };
     let read = inputs.read().configuration().expect("the settings are valid").settings;
     let mut settings = Settings { auth: read.auth, ..settings() };

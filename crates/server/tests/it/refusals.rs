@@ -60,7 +60,7 @@ async fn the_largest_tenant_is_refused_first() {
     assert_eq!(usage["node"]["memoryBudgetBytes"], 5_000_000);
     assert_eq!(small.get("/v1/codeq/usage").await.expect(200)["tenants"].as_array().unwrap().len(), 1);
     let metric = r#"codeq_usage_bytes{resource="memory",kind="schedules",command="",tenant="large"}"#;
-    until("it is measured", async || all.metric(metric).await, |bytes| *bytes > 800_000.0).await;
+    until("it is measured", async || large.metric(metric).await, |bytes| *bytes > 800_000.0).await;
 
     let batch = format!("/v1/codeq/batches/{}", text(&of_large, "batchId"));
     for (used, expected, holdup) in [

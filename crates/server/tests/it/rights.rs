@@ -420,7 +420,7 @@ async fn each_token_has_its_rights() {
         ("metrics",           "unknown unknown unknown unknown unknown unknown unknown role    unknown role    role    \
                                role    role    +"),
         ("join",              "unknown unknown unknown unknown unknown unknown unknown role    unknown role    +       \
-                               role    role    +"),
+                               role    role    role"),
         ("viewer",            "unknown unknown unknown unknown unknown unknown unknown cluster unknown +       role    \
                                role    role    +"),
         ("operator",          "tenant  unknown unknown unknown unknown unknown unknown lists   tenant  +       +       \
@@ -467,7 +467,7 @@ async fn each_role_of_a_rule_has_its_rights() {
         ("observer",                "nothing", "claims",  "outline reads   role    role    role    role    role"),
         ("observer cluster-viewer", "nothing", "claims",  "outline reads   +       role    role    role    +"),
         ("cluster-metrics",         "outside", "claims",  "role    admin   role    role    role    role    +"),
-        ("cluster-join",            "outside", "claims",  "role    admin   role    +       role    role    +"),
+        ("cluster-join",            "outside", "claims",  "role    admin   role    +       role    role    role"),
         ("cluster-viewer",          "tenant",  "claims",  "cluster admin   +       role    role    role    +"),
         ("cluster-operator",        "tenant",  "claims",  "lists   tenant  +       +       +       role    +"),
         ("cluster-admin",           "tenant",  "claims",  "lists   tenant  +       +       +       +       +"),

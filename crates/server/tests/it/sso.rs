@@ -25,7 +25,10 @@ pub(crate) struct Scene {
 /// The configuration file of a server with single sign-on at an issuer with further `members`.
 pub(crate) fn configuration(issuer: &str, members: &Value) -> String {
     let sso = json!({"issuer": issuer, "clientId": AUDIENCE, "clientSecret": "hidden", "parameters": "prompt=consent"});
-    let issuer = changed(json!({"issuer": issuer, "audience": AUDIENCE}), members);
+    let issuer = changed(
+        json!({"issuer": issuer, "audience": AUDIENCE, "rules": [{"when": {"tid": "{tenant}"}, "role": "producer"}]}),
+        members,
+    );
     json!({"sso": sso, "auth": {"issuers": [issuer]}}).to_string()
 }
 

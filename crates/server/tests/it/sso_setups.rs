@@ -103,9 +103,13 @@ fn describe_user(scene: &Scene, claims: &Value) {
 async fn sign_in(scene: &mut Scene, claims: &Value) -> Response {
     assert_ne!(settled(&scene.server.with_token(&scene.token(&json!({})))).await.status, 401);
     let attempt = scene.begin(json!({})).await;
-    let token = scene.token(&changed(json!({"nonce": attempt["nonce"]}), claims));
+    let token = scene.token(&changed(json!({"nonce": attempt["nonce"], "at_hash": hash_of("opaque")}), claims));
     scene.issue(&json!({"id_token": token, "access_token": "opaque", "refresh_token": "first"}));
     scene.finish(&attempt, "code=c").await
+}
+
+fn hash_of(access_token: &str) -> String {
+    BASE64URL_NOPAD.encode(&Sha256::digest(access_token)[..16])
 }
 
 /// The token in the browser's cookie.
@@ -132,7 +136,7 @@ async fn claims_come_from_the_user_info_endpoint() {
 
     describe_user(&scene, &json!({"sub": "ann", "groups": []}));
     scene.browser().get("/ui/me").await.expect(200);
-    scene.issue(&json!({"id_token": scene.token(&json!({})), "access_token": "second"}));
+    scene.issue(&json!({"id_token": scene.token(&json!({"at_hash": hash_of("second")})), "access_token": "second"}));
     assert_eq!(scene.post("/ui/sso/refresh", json!({})).await.status, 204);
     scene.browser().get("/ui/me").await.problem(403, "role_required");
     assert_eq!(scene.provider.requests_with(&["GET /userinfo ", "authorization: Bearer second\r\n"]), 1);
@@ -144,7 +148,7 @@ async fn claims_come_from_the_user_info_endpoint() {
 async fn wrong_user_info_starts_no_session() {
     let mut scene = scene_with_user_info().await;
     let developer = |sub: Value| response("200 OK", &json!({"sub": sub, "groups": "developers"}).to_string());
-    let names = "(claims: aud, exp, iss, nonce, sub, teams, tid)";
+    let names = "(claims: at_hash, aud, exp, iss, nonce, sub, teams, tid)";
     for (answer, status, code, part) in [
         (response("200 OK", r#"{"sub": "ann", "teams": ["developers"]}"#), 403, "sso_no_access", names),
         (developer(json!("ben")), 403, "sso_no_access", "the token is invalid"),
@@ -169,12 +173,12 @@ async fn wrong_user_info_starts_no_session() {
 async fn an_access_token_belongs_to_its_token() {
     let mut scene = scene_with_user_info().await;
     describe_user(&scene, &json!({"sub": "ann", "groups": "developers"}));
-    let at_hash = BASE64URL_NOPAD.encode(&Sha256::digest("opaque")[..16]);
-    assert_eq!(sign_in(&mut scene, &json!({"at_hash": at_hash})).await.status, 204);
+    assert_eq!(sign_in(&mut scene, &json!({})).await.status, 204);
     let session = session_token(&scene);
     for (token, status, code) in [
         (session.replace("~opaque", "~of-another-application"), 401, "invalid_credentials"),
         (session.replace("~opaque", ""), 403, "role_required"),
+        (format!("{}~opaque", scene.token(&json!({}))), 401, "invalid_credentials"),
         (format!("{}~opaque", scene.token(&json!({"aud": "wiki"}))), 401, "invalid_credentials"),
         (format!("{}~opaque", scene.token(&json!({"exp": now() - 600}))), 401, "token_expired"),
     ] {

@@ -86,7 +86,7 @@ async fn held_tasks_name_the_present_limit() {
     let members = client.get(&format!("/v1/codeq/batches/{id}/tasks")).await.expect(200);
     assert_eq!(members["tasks"][2]["heldBy"], "maxTasks");
     let cancelled = client.post("/tasks/cancel", json!({"filter": {"command": "one"}})).await.expect(202);
-    assert!(text(&cancelled["warnings"][0], "detail").contains("room: 2;"), "{cancelled}");
+    assert_eq!(cancelled["inBatches"], 2, "{cancelled}");
     let members = client.get(&format!("/v1/codeq/batches/{id}/tasks")).await.expect(200);
     assert_eq!(json!([members["tasks"][1]["state"], members["tasks"][2]["state"]]), json!(["CANCELLED", "CANCELLED"]));
     let rerun = client.post(&format!("/batches/{id}/rerun"), json!({"task": 2})).await.expect(404);

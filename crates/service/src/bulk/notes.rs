@@ -1,24 +1,33 @@
-//! What the server stores with the request of an operation: the waiting tasks that it has cancelled, and the bounds
-//! that a dry run has set.
+//! What the server stores with the request of an operation: the waiting tasks that it has cancelled, and which tasks a
+//! dry run has counted.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use base::{Index, ShardId};
+use queue::TaskView;
+use queue::batches::batch_text;
 use queue::bulk::Operation;
-use queue::bulk::steps::Page;
+use queue::listing::Reference;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The member of the stored request that has the notes. A client's request with it is refused.
 const MEMBER: &str = "codeq:notes";
 
+/// Maximum number of ranges of waiting tasks that a dry run counts.
+const RANGES_MAX: usize = 2_000;
+
 /// The notes of an operation.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 pub struct Notes {
     /// The number of tasks that waited in batches.
     pub(super) waiting: u64,
-    /// By shard: the entry in which the dry run began, and the number of tasks that it found. `None`: no bound.
-    pub(super) counted: Option<BTreeMap<u16, (u64, u64)>>,
+    /// By batch: the numbers of the waiting tasks that the dry run has counted.
+    pub(super) members: BTreeMap<String, Vec<Range<u32>>>,
+    /// By shard: the entry and the time at which the dry run began. `None`: the operation has no dry run.
+    pub(super) begun: Option<BTreeMap<u16, (u64, u64)>>,
+    /// Whether no change of a live task can make it match.
+    pub(super) is_stable: bool,
 }
 
 impl Notes {
@@ -40,23 +49,38 @@ impl Notes {
         }
     }
 
-    fn counted_in(&self, shard: ShardId) -> Option<(u64, u64)> {
-        self.counted.as_ref().map(|counted| counted.get(&shard.0).copied().unwrap_or_default())
-    }
-
-    /// Returns the part of an operation in `shard` as if it had begun with its dry run, so that it finds no newer task.
-    pub fn backdate(&self, shard: ShardId, operation: &Operation) -> Operation {
-        let begun = self.counted_in(shard).map_or(operation.begun, |(begun, _)| Index(begun));
-        Operation { begun, ..operation.clone() }
-    }
-
-    /// Ends the operation with this page if it reaches the count of the dry run. Older tasks can match since then, such
-    /// as one whose lease has expired.
-    pub fn bound(&self, shard: ShardId, operation: &Operation, page: &mut Page) {
-        let left = self.counted_in(shard).map(|(_, count)| count.saturating_sub(operation.processed) as usize);
-        if let Some(left) = left.filter(|left| page.tasks.len() >= *left) {
-            page.tasks.truncate(left);
-            page.is_last = true;
+    /// Records waiting tasks as counted, up to [`RANGES_MAX`], and returns their number.
+    pub(super) fn count(&mut self, tasks: impl Iterator<Item = Reference>) -> u64 {
+        let (mut ranges, mut count) = (0, 0);
+        for Reference { batch, number } in tasks {
+            let of_batch = self.members.entry(batch_text(&batch)).or_default();
+            match of_batch.last_mut().filter(|last| last.end == number) {
+                Some(last) => last.end += 1,
+                None if ranges == RANGES_MAX => break,
+                None => {
+                    of_batch.push(number..number + 1);
+                    ranges += 1;
+                }
+            }
+            count += 1;
         }
+        count
+    }
+
+    /// Whether the operation may take this task of a batch for having waited during its dry run.
+    pub(super) fn has_member(&self, batch: &str, number: u32) -> bool {
+        self.members.get(batch).is_some_and(|ranges| ranges.iter().any(|range| range.contains(&number)))
+    }
+
+    /// Whether the operation may take a task that matches now. With a dry run, it must also have matched then.
+    pub fn allow(&self, task: &TaskView) -> bool {
+        let Some(begun) = &self.begun else { return true };
+        let (entry, time) = begun.get(&task.id.shard.0).copied().unwrap_or_default();
+        if let Some(ended) = task.ended_at {
+            return ended.0 < entry;
+        }
+        let part = task.options.as_ref().and_then(|options| options.batch.as_ref());
+        (task.id.key.index().0 < entry && (self.is_stable || task.updated_at.0 <= time))
+            || part.is_some_and(|part| self.has_member(&part.id, part.number))
     }
 }

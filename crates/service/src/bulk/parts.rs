@@ -21,8 +21,8 @@ use crate::{queries, wire};
 pub(super) struct Whole {
     pub(super) sum: Operation,
     pub(super) parts: Vec<(ShardId, BulkState)>,
-    /// See [`Notes::counted`].
-    pub(super) counted: BTreeMap<u16, (u64, u64)>,
+    /// See [`Notes::begun`].
+    pub(super) begun: BTreeMap<u16, (u64, u64)>,
 }
 
 /// Reads all operations of a tenant.
@@ -40,8 +40,8 @@ pub(super) async fn read_all(
             match all.value.get_mut(&part.id) {
                 Some(whole) => whole.add(shard, part),
                 None => {
-                    let counted = [(shard.0, (part.begun.0, part.processed))].into();
-                    all.value.insert(part.id, Whole { parts: vec![(shard, part.state)], counted, sum: part });
+                    let begun = [(shard.0, (part.begun.0, part.started_at.0))].into();
+                    all.value.insert(part.id, Whole { parts: vec![(shard, part.state)], begun, sum: part });
                 }
             }
         }
@@ -53,7 +53,7 @@ impl Whole {
     fn add(&mut self, shard: ShardId, part: Operation) {
         use BulkState::{Failed, Running, Stopped, Succeeded};
         self.parts.push((shard, part.state));
-        self.counted.insert(shard.0, (part.begun.0, part.processed));
+        self.begun.insert(shard.0, (part.begun.0, part.started_at.0));
         let sum = &mut self.sum;
         let states = [sum.state, part.state];
         sum.state = *[Running, Stopped, Failed].iter().find(|state| states.contains(state)).unwrap_or(&Succeeded);
@@ -111,6 +111,11 @@ pub fn operation_to_api(operation: &Operation, principal: &Principal) -> resourc
 
 /// Hides the values for which a request searches payloads or errors. It can spell their names in another letter case.
 fn hide_payloads(request: &mut Value) {
+    // The reason of a cancellation becomes the error of its tasks.
+    request
+        .as_object_mut()
+        .into_iter()
+        .for_each(|fields| fields.retain(|name, _| !name.eq_ignore_ascii_case("reason")));
     let objects = request.as_object_mut().into_iter().flat_map(Map::values_mut).filter_map(Value::as_object_mut);
     for (name, value) in objects.flatten() {
         if ["payload", "error"].iter().any(|start| name.to_ascii_lowercase().starts_with(start)) {

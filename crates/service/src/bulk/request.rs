@@ -40,6 +40,10 @@ const WAITING: &str = "WAITING";
 /// The fields whose absence makes an operation change more tasks.
 const NARROWING: [&str; 4] = ["filter", "states", "dryRun", "dryRunId"];
 
+/// The conditions on what never changes in a task.
+const STABLE: [&str; 9] =
+    ["command", "ids", "batchId", "scheduleId", "label", "orderingKey", "fairnessKey", "createdAfter", "createdBefore"];
+
 /// A parsed request.
 #[derive(Debug)]
 pub(super) struct Request {
@@ -52,6 +56,8 @@ pub(super) struct Request {
     pub(super) waiting: Covered,
     /// The dry run that bounds it.
     pub(super) dry_run_id: Option<String>,
+    /// Whether no change of a live task can make it match.
+    pub(super) is_stable: bool,
     /// The field `all` of a purge of dead letters.
     all: bool,
 }
@@ -215,8 +221,9 @@ impl Scope<'_> {
         self.command.iter().try_for_each(|command| filter.add("command", command))?;
         let mut filter = filter.finish()?;
         filter.states.retain(|state| self.kind.states().contains(state));
+        let is_of_any_state = conditions.names().all(|name| !["state", "status"].contains(&name));
         let waiting = match filter.states.contains(&State::Ready) && conditions.empty_list.is_none() {
-            true if states.is_empty() || states.contains(&WAITING) => Covered::All,
+            true if is_of_any_state || states.contains(&WAITING) => Covered::All,
             true => Covered::Held,
             false => Covered::None,
         };
@@ -242,7 +249,8 @@ impl Scope<'_> {
         };
         let takes_all = conditions.empty_list.is_none() && conditions.names().all(|name| name == "command");
         let dry_run_id = text("dryRunId", dry_run_id)?;
-        Ok(Request { plan, takes_all, empty_list: conditions.empty_list, waiting, dry_run_id, all: false })
+        let is_stable = self.kind == BulkKind::Cancel && conditions.names().all(|name| STABLE.contains(&name));
+        Ok(Request { plan, takes_all, empty_list: conditions.empty_list, waiting, dry_run_id, is_stable, all: false })
     }
 
     fn default_rate(&self) -> u64 {

@@ -9,8 +9,9 @@ use api::v1::resources::{self, CleanedUp, OperationPage};
 use api::{ApiResult, Code, Problem};
 use auth::Action;
 use base::codec::{Malformed, Reader, Write};
-use base::{Position, ScheduleTime, ShardId};
+use base::{Position, ShardId};
 use cluster::{Freshness, Unavailable};
+use queue::batches::batch_text;
 use queue::bulk::{BulkId, BulkKind, BulkState, Operation, operation_text};
 use queue::{Edition, Rejection};
 use tokio::sync::Notify;
@@ -107,7 +108,7 @@ impl Bulk {
         caller: Caller<'_>,
         new: NewOperation<'_>,
     ) -> ApiResult<(Vec<Position>, resources::Operation)> {
-        let Request { plan, takes_all, waiting: covered, dry_run_id, .. } = &new.request;
+        let Request { plan, takes_all, waiting: covered, dry_run_id, is_stable, .. } = &new.request;
         let (tenant, commands) = (caller.tenant(), plan.commands());
         // Find a conflict in any shard before the operation starts in another one. Two operations that start at the
         // same time can still conflict; `give_up` handles that.
@@ -121,15 +122,23 @@ impl Bulk {
         if dry_run.is_some() && !reads_notes {
             return Err(unavailable(Unavailable::Upgrading));
         }
-        let until = dry_run.map_or(ScheduleTime(u64::MAX), |dry_run| dry_run.sum.started_at);
-        let mut found = waiting::find(&self.shards, &plan.filter, *covered, until).await?;
-        found.truncate(dry_run.map_or(usize::MAX, |dry_run| Notes::of(&dry_run.sum).waiting as usize));
-        let waiting =
-            if plan.dry_run { found.len() as u64 } else { waiting::cancel(&self.shards, tenant, found).await? };
-        let notes = Notes {
-            waiting: if reads_notes { waiting } else { 0 },
-            counted: dry_run.map(|dry_run| dry_run.counted.clone()),
-        };
+        let mut notes = Notes::default();
+        let mut found = waiting::find(&self.shards, &plan.filter, *covered).await?;
+        if let Some(Whole { sum, begun, .. }) = dry_run {
+            notes = Notes { begun: Some(begun.clone()), is_stable: *is_stable, ..Notes::of(sum) };
+            found.retain(|(task, _)| notes.has_member(&batch_text(&task.batch), task.number));
+        }
+        if plan.dry_run {
+            notes.members.clear();
+            notes.waiting = notes.count(found.iter().map(|(task, _)| *task));
+            if notes.waiting < found.len() as u64 {
+                let detail = "too many batches have waiting tasks, so the count includes only those of the first ones";
+                caller.warnings.add("dryRun", detail);
+            }
+        } else {
+            notes.waiting = waiting::cancel(&self.shards, tenant, found).await?;
+        }
+        let notes = if reads_notes { notes } else { Notes::default() };
         let (id, json) = (ids::random(), to_store(new.json, &notes)?);
         let start =
             operations::bulk_start(plan.begin(id, &json, *takes_all && dry_run.is_none(), &caller.principal.subject));

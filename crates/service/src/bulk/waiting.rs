@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::ApiResult;
-use base::{ScheduleTime, ShardId};
+use base::ShardId;
 use cluster::{Freshness, Unavailable};
 use queue::Rejection;
 use queue::batches::{BatchOp, Standing, home_of};
@@ -40,13 +40,8 @@ pub(super) enum Covered {
 /// A waiting task, with the shard that holds it if it waits for capacity.
 pub(super) type Found = (Reference, Option<ShardId>);
 
-/// Returns the matching tasks of the batches that were created until `until`, each after its dependencies.
-pub(super) async fn find(
-    shards: &Shards,
-    filter: &Filter,
-    covered: Covered,
-    until: ScheduleTime,
-) -> ApiResult<Vec<Found>> {
+/// Returns the matching tasks, each after its dependencies.
+pub(super) async fn find(shards: &Shards, filter: &Filter, covered: Covered) -> ApiResult<Vec<Found>> {
     let reading = ReadOptions::default().reading(shards, Consistency::Linearizable)?;
     // Any shard can be the home of a batch.
     let homes = Filter::of(&filter.tenant);
@@ -57,7 +52,7 @@ pub(super) async fn find(
         let query = Search { filter, order, limit: PAGE_TASKS, with_payload: false, with_result: false };
         let listing = Listing::new(query, BTreeMap::new()).with_waiting(place);
         let page = search(shards, &reading, &homes, listing, None).await?.value;
-        for task in page.waiting.found.iter().filter(|waiting| waiting.task.created_at <= until) {
+        for task in &page.waiting.found {
             let holder = task.part.held.map(|_| task.part.shard);
             if holder.is_some() || (covered == Covered::All && task.part.standing == Standing::Counted) {
                 found.push((task.reference, holder));

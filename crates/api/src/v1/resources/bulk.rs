@@ -137,8 +137,8 @@ json_object! {
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
-        /// The id of a finished dry run with the same conditions. The operation then changes no task that is newer than
-        /// the dry run, and at most as many as it has counted.
+        /// The id of a finished dry run with the same conditions. The operation then changes only tasks that the dry
+        /// run has counted.
         dry_run_id: Lenient<String> = "dryRunId",
         /// Whether to `reset` or `keep` the number of attempts. A delayed task always keeps it.
         #[schemars(with = "Option<RedriveAttempts>")]
@@ -173,8 +173,8 @@ json_object! {
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
-        /// The id of a finished dry run with the same conditions. The operation then changes no task that is newer than
-        /// the dry run, and at most as many as it has counted.
+        /// The id of a finished dry run with the same conditions. The operation then changes only tasks that the dry
+        /// run has counted.
         dry_run_id: Lenient<String> = "dryRunId",
         /// Must be `purge`, except in a dry run.
         confirm: Lenient<String> = "confirm",
@@ -196,8 +196,8 @@ json_object! {
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
-        /// The id of a finished dry run with the same conditions. The operation then changes no task that is newer than
-        /// the dry run, and at most as many as it has counted.
+        /// The id of a finished dry run with the same conditions. The operation then changes only tasks that the dry
+        /// run has counted.
         dry_run_id: Lenient<String> = "dryRunId",
         /// Must be the name of the queue, except in a dry run.
         confirm: Lenient<String> = "confirm",
@@ -220,8 +220,8 @@ json_object! {
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
-        /// The id of a finished dry run with the same conditions. The operation then changes no task that is newer than
-        /// the dry run, and at most as many as it has counted.
+        /// The id of a finished dry run with the same conditions. The operation then changes only tasks that the dry
+        /// run has counted.
         dry_run_id: Lenient<String> = "dryRunId",
         /// The reason of the cancellation.
         reason: Lenient<String> = "reason",

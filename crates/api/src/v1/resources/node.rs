@@ -16,7 +16,7 @@ pub struct Whoami<Name: Default = &'static str> {
     /// The tenants among which a request chooses with the header `Codeq-Tenant`, if the token has roles in several.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tenants: Vec<String>,
-    /// The strongest of `admin`, `viewer` and `observer` whose rights the token has in the tenant.
+    /// The strongest of `admin`, `application`, `viewer` and `observer` whose rights the token has in the tenant.
     pub roles: Vec<Name>,
     /// The role in the cluster, if the token has one.
     #[serde(skip_serializing_if = "Option::is_none")]
