@@ -104,7 +104,8 @@ const WITH_CONDITION: &[(&str, &[&str])] = &[
 
 fn ask(server: &Tenants, token: &str, method: &str, path: &str, body: &Value) -> Value {
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let answer = send(method, &server.addr, &format!("/v1/codeq/{path}"), Some(token), &body).unwrap();
+    let answer =
+        send(method, &server.addr, &format!("/v1/codeq/{path}"), Some(token), &body).expect("the server answers");
     assert!(answer.status < 300, "{path}: {answer:?}");
     answer.json()
 }
@@ -115,7 +116,7 @@ fn fill(server: &Tenants, tenant: &str) {
         for (route, body) in [("nack", json!({})), ("result", json!({"status": "COMPLETED", "result": {}}))] {
             post("tasks", json!({"command": queue, "payload": 1, "maxAttempts": 1}));
             let task = post("tasks/claim", json!({"commands": [queue]}));
-            post(&format!("tasks/{}/{route}", task["id"].as_str().unwrap()), body);
+            post(&format!("tasks/{}/{route}", task["id"].as_str().expect("a text")), body);
         }
         post("tasks", json!({"command": queue, "payload": 1, "delaySeconds": 3_600}));
         post("values/put", json!({"key": queue, "value": 1, "ttlSeconds": 3_600}));
@@ -131,13 +132,13 @@ fn fill(server: &Tenants, tenant: &str) {
 fn inventory(server: &Tenants, tenant: &str) -> BTreeSet<String> {
     let list = |path: &str, name: &str| {
         let page = ask(server, tenant, "GET", &format!("{path}&consistency=linearizable&wait=30s"), &Value::Null);
-        page[name].as_array().unwrap().clone()
+        page[name].as_array().expect("a list").clone()
     };
     eventually("the operations end", || list("operations?state=RUNNING", "operations").is_empty().then_some(()));
     let mut found = BTreeSet::new();
-    let mut add = |queue: &Value, what: &str| found.insert(format!("{} {what}", queue.as_str().unwrap()));
+    let mut add = |queue: &Value, what: &str| found.insert(format!("{} {what}", queue.as_str().expect("a text")));
     for task in list("tasks?command=mail&command=sms&state=DELAYED&state=DEAD&state=COMPLETED", "tasks") {
-        add(&task["command"], task["state"].as_str().unwrap());
+        add(&task["command"], task["state"].as_str().expect("a text"));
     }
     list("schedules?limit=9", "schedules").iter().for_each(|schedule| _ = add(&schedule["command"], "schedule"));
     list("admin/topics?limit=9", "topics").iter().for_each(|topic| _ = add(&topic["topicName"], "policy"));
@@ -158,7 +159,10 @@ fn inventory(server: &Tenants, tenant: &str) -> BTreeSet<String> {
 fn perform(server: &Tenants, line: &str) -> String {
     match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
         [method @ ("POST" | "PUT" | "DELETE"), path, body] => {
-            format!("{:?}", send(method, &server.addr, &format!("/v1/codeq/{path}"), Some("acme"), body).unwrap())
+            format!(
+                "{:?}",
+                send(method, &server.addr, &format!("/v1/codeq/{path}"), Some("acme"), body).expect("it answers")
+            )
         }
         _ => server.run("acme", &line.replace("''", ""), &[]).output,
     }
