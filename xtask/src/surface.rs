@@ -32,7 +32,12 @@ const LISTS: [&str; 2] = ["labels", "flag, environment variable, other names"];
 
 /// The facts of the release that have changed on purpose. The changelog has the step for each.
 const CORRECTED: &[&str] = &[
+    "`grpc.enforceTokenExpiry` has the default value of auth.strict",
     "`limits.batchClaim` has the default `10`",
+    "`metrics.requireToken` has the default `false`",
+    "`queue.retention.deadLettered` has the default `7d`",
+    "Bulk options has --rate with Default: 100",
+    "codeq export has --dead-letters",
     "codeq schedule edit has --counts-from-start",
     "codeq schedule edit has --counts-from-start with Values: false",
     "codeq schedule edit has --counts-from-start with Values: true",
@@ -43,6 +48,7 @@ const CORRECTED: &[&str] = &[
 
 /// The same for the OpenAPI document: a route and the words of oasdiff on each line.
 const CORRECTED_ROUTES: &str = "POST /v1/codeq/tasks/claim/batch deleted the `header` request parameter `prefer`
+GET /metrics the endpoint no longer allows anonymous access and now only accepts `token`
 ";
 
 /// Where our promise differs from the defaults of oasdiff. Clients must accept new values, such as new error codes.
