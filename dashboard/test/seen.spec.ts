@@ -162,6 +162,6 @@ test("correct a failed task, and purge it", async ({ dashboard, cluster }) => {
   await dashboard.getByLabel("Payload (JSON)").fill('"right"');
   await button(dashboard, "Save and redrive").click();
   await expect(dashboard.getByRole("main")).toContainText(/count from zero again.*"right"/s);
-  await send(cluster, TOKENS.admin, `queues/${command}/purge`, { confirm: command });
+  await send(cluster, TOKENS.admin, `queues/${command}/purge?tenant=acme`, { confirm: command });
   await expect(dashboard.getByRole("heading", { name: "Task not found" })).toBeVisible();
 });
