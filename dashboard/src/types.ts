@@ -517,7 +517,7 @@ export interface components {
     CancelMany: {
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description The id of a finished dry run with the same conditions. The operation then changes no task that is newer than the dry run, and at most as many as it has counted. */
+      /** @description The id of a finished dry run with the same conditions. The operation then changes only tasks that the dry run has counted. */
       dryRunId?: string | null;
       /** @description Selects the tasks by at least one parameter of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
@@ -2317,7 +2317,7 @@ export interface components {
       confirm?: string | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description The id of a finished dry run with the same conditions. The operation then changes no task that is newer than the dry run, and at most as many as it has counted. */
+      /** @description The id of a finished dry run with the same conditions. The operation then changes only tasks that the dry run has counted. */
       dryRunId?: string | null;
       /** @description Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
@@ -2332,7 +2332,7 @@ export interface components {
       confirm?: string | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description The id of a finished dry run with the same conditions. The operation then changes no task that is newer than the dry run, and at most as many as it has counted. */
+      /** @description The id of a finished dry run with the same conditions. The operation then changes only tasks that the dry run has counted. */
       dryRunId?: string | null;
       /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. */
       filter?: {
@@ -2751,7 +2751,7 @@ export interface components {
       delaySeconds?: number | null;
       /** @description Whether only to count the tasks. */
       dryRun?: boolean | null;
-      /** @description The id of a finished dry run with the same conditions. The operation then changes no task that is newer than the dry run, and at most as many as it has counted. */
+      /** @description The id of a finished dry run with the same conditions. The operation then changes only tasks that the dry run has counted. */
       dryRunId?: string | null;
       /** @description Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. An empty list of alternatives selects no task. Only `POST /tasks/retry` accepts `state` and `status`, in place of `states`. */
       filter?: {
@@ -4030,7 +4030,7 @@ export interface components {
       node: string;
       /** @description The queues whose tasks the token lists with their payloads, or `*` for all. */
       readableQueues: string[];
-      /** @description The strongest of `admin`, `viewer` and `observer` whose rights the token has in the tenant. */
+      /** @description The strongest of `admin`, `application`, `viewer` and `observer` whose rights the token has in the tenant. */
       roles: string[];
       /** @description The operations that the token allows a worker. */
       scopes: string[];
