@@ -62,15 +62,14 @@ pub(super) async fn groups(client: Client, args: &GroupsArgs) -> Result<(), Comm
 fn table(groups: &[DeadGroup]) -> Vec<String> {
     let variants_max = if groups.len() == 1 { usize::MAX } else { VARIANTS_MAX };
     let all = groups.iter().flat_map(|group| rows(group, variants_max)).collect();
-    Table::new(&["FINGERPRINT", "COUNT", "QUEUE", "FIRST", "LAST", "WHERE", "ERROR"]).lines(all, true)
+    Table::new(&["FINGERPRINT", "COUNT", "QUEUE", "LAST", "WHERE", "ERROR"]).lines(all, true)
 }
 
 /// Returns the row of a group, and indented ones for its variants.
 fn rows(group: &DeadGroup, variants_max: usize) -> Vec<Row> {
     let title = shortened(&plain(&group.title), ERROR_CHARS_MAX);
     let location = shortened(&group.location, LOCATION_CHARS_MAX);
-    let mut rows =
-        vec![cells![group.fingerprint, group.count, group.command, group.first_at, group.last_at, location, title]];
+    let mut rows = vec![cells![group.fingerprint, group.count, group.command, group.last_at, location, title]];
     let shown = &group.variants[..group.variants.len().min(variants_max)];
     rows.extend(shown.iter().map(|variant| indented(&variant.fingerprint, variant.count, &plain(&variant.message))));
     let others = group.count.saturating_sub(shown.iter().map(|variant| variant.count).sum());
@@ -83,7 +82,7 @@ fn rows(group: &DeadGroup, variants_max: usize) -> Vec<Row> {
 fn indented(fingerprint: &str, count: u64, message: &str) -> Vec<String> {
     let [fingerprint, count, message] =
         [cell(&fingerprint), cell(&count), cell(&shortened(message, ERROR_CHARS_MAX))].map(|text| format!("  {text}"));
-    vec![fingerprint, count, String::new(), String::new(), String::new(), String::new(), message]
+    vec![fingerprint, count, String::new(), String::new(), String::new(), message]
 }
 
 #[cfg(test)]
