@@ -278,6 +278,10 @@ impl<S: StateMachine> Handle<S> {
         let followers_behind = self.state.published.followers_behind.lock().clone();
         let refused_snapshot = *self.state.health.refused_snapshot.lock();
         let (members, is_bloated) = (self.members(), self.state.is_bloated());
+        // A lock that a field below took would stay held while the later fields take theirs.
+        let free = self.state.health.space.lock().free;
+        let measured = *self.state.health.measured.lock();
+        let hold = *self.state.health.held_until.lock() - now;
         Inspection {
             id: self.state.me,
             name: self.identity.node.clone(),
@@ -297,9 +301,9 @@ impl<S: StateMachine> Handle<S> {
             report_interval: self.state.peers.config.health_interval,
             zone: self.state.peers.config.zone.clone(),
             alarms: self.state.health.alarms.all(now),
-            free_bytes: Some(self.state.health.space.lock().free).filter(|free| *free > 0),
-            measured: *self.state.health.measured.lock(),
-            hold: *self.state.health.held_until.lock() - now,
+            free_bytes: Some(free).filter(|free| *free > 0),
+            measured,
+            hold,
             log_bytes: self.state.counters.log_size.load(Ordering::Relaxed),
             skews: self.state.health.skews(),
             contacts: self.state.contacts(),

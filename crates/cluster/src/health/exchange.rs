@@ -23,6 +23,10 @@ fn report<S: StateMachine>(state: &State<S>) -> Report {
     let sync = state.health.observed.lock().disk.sync;
     let testimonies = state.health.testimonies.lock().clone();
     let now = state.clock.now();
+    let free_bytes = state.health.space.lock().free;
+    let measured = *state.health.measured.lock();
+    let hold = *state.health.held_until.lock() - now.mono;
+    let notes = state.health.notes.get().map(|notes| notes().into()).unwrap_or_default();
     let status = state.published.status.borrow();
     Report {
         build: BUILD.into(),
@@ -35,19 +39,19 @@ fn report<S: StateMachine>(state: &State<S>) -> Report {
         applied: status.shards.iter().map(|shard| shard.applied).collect(),
         zone: state.peers.config.zone.clone(),
         wall: now.wall,
-        free_bytes: state.health.space.lock().free,
+        free_bytes,
         alarms: state.health.alarms.all(now.mono),
         moved,
         missing,
-        measured: *state.health.measured.lock(),
-        notes: state.health.notes.get().map(|notes| notes().into()).unwrap_or_default(),
+        measured,
+        notes,
         behind,
         refused_snapshot,
         sync,
         memory: state.health.memory(),
         testimonies,
         overdrafts,
-        hold: *state.health.held_until.lock() - now.mono,
+        hold,
     }
 }
 

@@ -24,11 +24,12 @@ impl<S: StateMachine> State<S> {
     pub(crate) fn disk_headroom(&self) -> u64 {
         let is_low_alone = self.health.alarms.is_raised(AlarmKind::SpaceLow) && who_lacks_room(self).is_none();
         let (own, members) = (self.health.space.lock().free, self.membership.members());
+        let above_limit = self.health.disk_above_limit();
         let reports = self.health.reports.lock();
         let has_more = |id: u64| reports.get(&id).is_some_and(|(_, report)| report.free_bytes / 2 > own);
         let counts = !is_low_alone && !members.configuration.is_majority(has_more);
         let share = |bytes| bytes / members.configuration.members().len().max(1) as u64;
-        self.health.disk_above_limit().filter(|_| counts).map_or(u64::MAX, share)
+        above_limit.filter(|_| counts).map_or(u64::MAX, share)
     }
 
     /// Returns the overdraft within which a majority of the disks is, or this node's if that is deeper.

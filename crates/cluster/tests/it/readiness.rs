@@ -148,3 +148,17 @@ async fn a_connection_that_keeps_ending_is_logged_at_intervals() {
     closed.wait_for(|count| *count >= before + 20).await.expect("the relay runs");
     assert!(lines() <= 10, "{:?}", node.events(0, usize::MAX, is_about_it));
 }
+
+/// Goal: two readers of the health state take its locks in one order. Otherwise the whole node stops for good.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inspections_and_admissions_do_not_block_each_other() {
+    let three = Three::begin().await;
+    let (inspected, admitting) = (three.node(0).clone(), three.node(0).clone());
+    let inspections = std::thread::spawn(move || (0..5_000).for_each(|_| drop(inspected.inspect())));
+    let admissions = std::thread::spawn(move || {
+        while !inspections.is_finished() {
+            admitting.disk_headroom();
+        }
+    });
+    harness::until("both end", async || admissions.is_finished(), |has_ended| *has_ended).await;
+}
