@@ -16,10 +16,20 @@ struct Exception {
     edits: &'static [(&'static str, &'static str, &'static str)],
 }
 
-const EXCEPTIONS: &[Exception] = &[Exception {
-    changelog: "a key or a secret in a file that all users can read",
-    edits: &[("docs/use/webhooks.md", "base64)\" > secret\n", "base64)\" > secret\nchmod o-r secret\n")],
-}];
+const EXCEPTIONS: &[Exception] = &[
+    Exception {
+        changelog: "a key or a secret in a file that all users can read",
+        edits: &[("docs/use/webhooks.md", "base64)\" > secret\n", "base64)\" > secret\nchmod o-r secret\n")],
+    },
+    Exception {
+        changelog: "a short or well-known token",
+        edits: &[(
+            "sdks/conformance/harness/runs.py",
+            "(self._scene, *settings)",
+            "(self._scene, \"--env=dev\", *settings)",
+        )],
+    },
+];
 
 /// Writes the sources of the release into `folder`, and applies the exceptions.
 ///

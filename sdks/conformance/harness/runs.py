@@ -71,7 +71,7 @@ class Run:
 
     def own_server(self, *settings: str) -> Server:
         """Starts a server for this scenario alone, with further flags of `codeq serve`."""
-        server = self._new_server(self._scene, *settings)
+        server = self._new_server(self._scene, "--env=dev", *settings)
         self._logs.append(server.log)
         return server
 

@@ -12,12 +12,13 @@ export async function startServer(...settings: string[]): Promise<{ url: string;
   const folder = await mkdtemp(join(tmpdir(), "codeq-"));
   const program = process.env.CODEQ_PROGRAM ?? "codeq";
   const isDev = settings.length === 0;
-  const command = isDev ? ["dev"] : ["serve", "--drain-delay", "0s", "--disk-low", "0", "--disk-critical", "0", ...settings];
+  const command = isDev ? ["dev"] : ["serve", "--env", "dev", "--drain-delay", "0s", "--disk-low", "0", "--disk-critical", "0", ...settings];
   const server = spawn(program, [...command, "--http-addr", "127.0.0.1:0", "--data-dir", folder], { stdio: ["ignore", "pipe", "pipe"] });
   if (isDev) server.stderr.pipe(process.stderr);
   const ended = new Promise<void>((resolve) => server.once("close", () => { resolve(); }));
   const url = await new Promise<string>((resolve, reject) => {
     server.once("error", (cause) => { reject(new Error(`cannot start ${program}; set CODEQ_PROGRAM`, { cause })); });
+    void ended.then(() => { reject(new Error(`${program} has refused these settings: ${settings.join(" ")}`)); });
     for (const input of [server.stdout, server.stderr]) {
       createInterface({ input }).on("line", (line) => {
         const found = /(?:test server:|listens on) (http:\/\/[^,]+)/.exec(line)?.[1];

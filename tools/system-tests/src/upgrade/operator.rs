@@ -170,7 +170,9 @@ impl<'a> Operator<'a> {
             let first = position(&dumps[0]);
             let are_level = first.is_some() && dumps.iter().all(|dump| position(dump) == first);
             ensure!(are_level, "the checkpoints of shard {shard} are at different entries");
-            let adopts = |row: &str| row.starts_with("INSERT INTO shard ") && row.ends_with(&format!(",{EDITION});"));
+            let adopts = |row: &str| {
+                row.starts_with("INSERT INTO shard ") && row.rsplit(',').nth(1) == Some(&EDITION.to_string())
+            };
             let is_upgraded = self.versions[0] == Version::New;
             ensure!(!is_upgraded || dumps[0].lines().any(adopts), "shard {shard} has not adopted edition {EDITION}");
             Ok(dumps)
