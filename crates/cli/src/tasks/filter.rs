@@ -21,10 +21,19 @@ pub(crate) type Conditions = Vec<(&'static str, String)>;
 #[derive(Args)]
 pub(crate) struct SelectionArgs {
     /// Only tasks of these queues, as with --queue.
-    #[arg(value_name = "QUEUE")]
+    #[arg(value_name = "QUEUE", value_parser = no_flag)]
     named_queues: Vec<String>,
     #[command(flatten)]
     filter: FilterArgs,
+}
+
+/// After `--`, a flag such as `--dry-run` would pass for a queue, and the command would run without it.
+fn no_flag(text: &str) -> Result<String, &'static str> {
+    if text.starts_with('-') {
+        Err("put flags before --, and name such a queue with --queue=NAME")
+    } else {
+        Ok(text.into())
+    }
 }
 
 /// Filter options. A task must match all of them. An option given several times matches any of its values.
