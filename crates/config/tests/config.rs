@@ -394,7 +394,7 @@ fn every_setting_reaches_the_server() {
     });
     write(&folder, "config.pem", &pem.expect("certificates can be issued"));
     write(&folder, "headers", "x-key=1");
-    // The files of 0.6 can have the last three, with the only values that remain.
+    // The files of 0.6 can have the last two, with the only values that remain.
     let others = ["config", "defaults", "metrics.requireToken", "grpc.enforceTokenExpiry"];
     for setting in settings().filter(|setting| !others.contains(&setting.name)) {
         let (value, others) = another(setting, &file);

@@ -84,3 +84,17 @@ impl Notes {
             || part.is_some_and(|part| self.has_member(&part.id, part.number))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_recorded_tasks_are_counted() {
+        let (mut notes, end) = (Notes::default(), 3 * RANGES_MAX as u32);
+        let pairs = (0..end + 9).filter(|number| number % 3 != 2).map(|number| Reference { batch: [7; 16], number });
+        assert_eq!(notes.count(pairs), 2 * RANGES_MAX as u64);
+        let found = [0, 2, end - 2, end].map(|number| notes.has_member(&batch_text(&[7; 16]), number));
+        assert_eq!(found, [true, false, true, false]);
+    }
+}
