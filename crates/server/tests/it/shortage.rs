@@ -346,15 +346,17 @@ async fn a_full_disk_takes_no_redrive_and_no_long_reason() {
 }
 
 #[tokio::test]
-async fn a_claim_gets_no_more_bytes_than_bodies_may_take() {
-    let mut small = settings();
-    small.limits.pending_body_bytes_max = 16 << 10;
-    let server = Running::start(small).await;
-    let client = server.client();
-    create_tasks(&client, 10, 4_000).await;
-    let answer = client.post("/tasks/claim/batch", json!({"count": 10})).await.expect(200);
-    assert!((1..=4).contains(&answer["tasks"].as_array().unwrap().len()));
-    server.stop().await;
+async fn a_claim_gets_a_share_of_the_room_for_bodies() {
+    for (room_mib, count) in [(1, 3), (32, 6), (1_024, 10)] {
+        let mut own = settings();
+        own.limits.pending_body_bytes_max = room_mib << 20;
+        let server = Running::start(own).await;
+        let client = server.client();
+        create_tasks(&client, 10, 20_000).await;
+        let answer = client.post("/tasks/claim/batch", json!({"count": 10})).await.expect(200);
+        assert_eq!(answer["tasks"].as_array().unwrap().len(), count, "{room_mib} MiB");
+        server.stop().await;
+    }
 }
 
 /// Goal: a nearly full disk refuses a result that is large for the free space, and keeps the lease. Method: the alarm

@@ -19,7 +19,7 @@ use crate::claim::submission::{Claimed, claim_in_turn, claim_on, wait_for_tasks}
 use crate::claim::undelivered::with_payloads;
 use crate::error::unavailable;
 use crate::lifecycle::Lifecycle;
-use crate::room::Rooms;
+use crate::room::{Rooms, UNCOUNTED_MAX};
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
 use crate::spread::Intent;
@@ -33,6 +33,10 @@ const STREAM_WAIT: Millis = Millis(3_600_000);
 /// The first pause of a stream after a claim that the cluster could not accept. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The number of claims whose tasks together fit into `limits.pendingBodyBytes`. A claim cannot reserve room like other
+/// requests: it may wait for an hour, and one entry can serve all that wait.
+const CONCURRENT_CLAIMS: usize = 256;
 
 /// Leases tasks to workers.
 pub struct Claiming {
@@ -148,10 +152,6 @@ impl Claiming {
         self.workers.on_claim(process, agent, profile, &claim.commands);
         self.check_not_drained(claimant)?;
         self.shards.admission().check_claim(tenant)?;
-        // Only a small budget of memory makes the size of the tasks matter.
-        let Limits { payload_bytes_max, pending_body_bytes_max, .. } = self.limits;
-        let can_exceed = usize::from(claim.count) * payload_bytes_max > pending_body_bytes_max;
-        let bytes_max = bytes_max.into_iter().chain(can_exceed.then_some(pending_body_bytes_max)).min();
         let divide = || self.divide(claimant, claim, bytes_max);
         let mut division = divide();
         let (mut position, mut grants) = self.claim_now(&mut division).await.map_err(unavailable)?;
@@ -265,6 +265,7 @@ impl Claiming {
         claim: &ValidClaim<&'a str>,
         bytes_max: Option<usize>,
     ) -> Division<'a> {
+        let share = (self.limits.pending_body_bytes_max / CONCURRENT_CLAIMS).max(UNCOUNTED_MAX);
         let template = Claim {
             tenant: claimant.tenant,
             worker: claimant.name,
@@ -275,7 +276,7 @@ impl Claiming {
             order: claim.order,
             count: claim.count,
             lease: claim.lease,
-            bytes_max: bytes_max.map(|bytes| bytes as u64),
+            bytes_max: bytes_max.map(|bytes| bytes.min(share) as u64),
         };
         let mut division = Division { plan: Plan::with_capacity(1), ..Division::default() };
         if claim.commands.is_empty() {
