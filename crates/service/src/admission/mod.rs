@@ -76,8 +76,10 @@ struct Scarce {
     overdraft: Overdraft,
     /// Selects the resource.
     bytes: fn(Footprint) -> u64,
-    /// The usage of a tenant with the weight 1. `None`: the data of the tenants are not the cause, so none is spared.
+    /// The usage of a tenant with the weight 1. `None`: the tenants are not the cause, so none is spared.
     largest: Option<u64>,
+    /// Whether the data of the tenants fill the resource. Otherwise their work does, or something else.
+    is_of_data: bool,
 }
 
 /// A demand that was not admitted.
@@ -107,7 +109,7 @@ impl Scarcity {
 
     /// Returns what a tenant can do about a resource, if the data of the tenants fill it.
     fn advice(&self, scarce: Option<Scarce>, tenant: &str) -> Option<String> {
-        let scarce = scarce.filter(|scarce| scarce.largest.is_some())?;
+        let scarce = scarce.filter(|scarce| scarce.is_of_data)?;
         let own = self.shares.account.tenants.get(tenant).filter(|_| self.weight(scarce, tenant) >= ADVISED_WEIGHT_MIN);
         let Some((name, remedy)) = own.and_then(|own| own.largest_kind(scarce.bytes)).map(advice::remedy) else {
             return Some(advice::OF_OTHERS.into());
@@ -183,10 +185,15 @@ impl Admission {
             let explains = |bytes: &u64| *bytes > used / EXPLAINING_PART;
             // Deleted data leave the account before their space returns, and a start has no account yet.
             let largest = Some(bytes(shares.total)).filter(explains).map(|_| bytes(shares.largest));
-            Scarce { overdraft, bytes, largest: largest.or(Some(stored).filter(explains)) }
+            let largest = largest.or(Some(stored).filter(explains));
+            Scarce { overdraft, bytes, largest, is_of_data: largest.is_some() }
         };
         let memory_used = if self.node.is_bloated() { u64::MAX } else { self.node.memory_used().unwrap_or(0) };
-        let memory = memory.map(|overdraft| scarce(overdraft, |of| of.memory, memory_used, 0));
+        let memory = memory.map(|overdraft| match scarce(overdraft, |of| of.memory, memory_used, 0) {
+            of_data if of_data.is_of_data => of_data,
+            // Requests and caches have no owner, but serve mostly the tenants with the most data, also on disk.
+            _ => Scarce { is_of_data: false, ..scarce(overdraft, |of| of.memory + of.disk, memory_used, 0) },
+        });
         let disk =
             disk.map(|overdraft| scarce(overdraft, |of| of.disk, self.disk_used(), self.node.checkpoint_bytes()));
         Scarcity { memory, disk, shares }
