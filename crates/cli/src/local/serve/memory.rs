@@ -19,10 +19,10 @@ type Options = &'static [(&'static str, &'static str)];
 /// by default the allocator maps more than twice what large tasks use. The process would abort far below its budget.
 const MAP_ON_DEMAND: Options = &[("MIMALLOC_DISALLOW_ARENA_ALLOC", "1"), ("MIMALLOC_PAGE_COMMIT_ON_DEMAND", "1")];
 
-/// The allocator returns freed memory after 10 ms instead of a second. Lists and backups free about 20 MiB within a
-/// second, for which a node with a budget below [`SMALL_BUDGET`] would refuse tasks.
+/// The allocator returns freed memory after 10 ms instead of a second. Workers that drain a backlog free over
+/// 50 MiB within a second, for which a node with a budget below [`SMALL_BUDGET`] would refuse tasks.
 const RETURN_EARLY: Options = &[("MIMALLOC_PURGE_DELAY", "10")];
-const SMALL_BUDGET: u64 = 256 << 20;
+const SMALL_BUDGET: u64 = 1 << 30;
 
 /// Executes this program again if its limits need other options of the allocator, which reads them before `main`. The
 /// user's own values stay.
