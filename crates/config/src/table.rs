@@ -632,7 +632,8 @@ pub static SECTIONS: &[Section] = sections! {
         Node "limits.maxBodyBytes": Size(64 * KIB, 256 * MIB), Is("16MiB"), "Maximum size of a request body";
         Node "limits.pendingBodyBytes": Size(MIB, TIB), Is("1GiB"),
             "Maximum total size of the request bodies above 16KiB that this node receives or serves at one time. \
-             Further ones fail with 503. The default is at most 1/16 of memory.budget";
+             Further ones fail with 503. A claim gets at most 1/256 of it, or 64KiB. The default is at most 1/16 of \
+             memory.budget";
         Node "limits.maxPayloadBytes": Size(KIB, 3 * MIB), Is("1MiB"), "Maximum size of the payload of a task";
         Node "limits.maxResultBytes": Size(KIB, 3 * MIB), Is("1MiB"), "Maximum size of the result of a task";
         Cluster "limits.maxErrorBytes": Size(256, 64 * KIB), Is("16KiB"),

@@ -349,7 +349,7 @@ async fn a_full_disk_takes_no_redrive_and_no_long_reason() {
 async fn a_claim_gets_a_share_of_the_room_for_bodies() {
     for (room_mib, count) in [(1, 3), (32, 6), (1_024, 10)] {
         let mut own = settings();
-        own.limits.pending_body_bytes_max = room_mib << 20;
+        (own.limits.pending_body_bytes_max, own.limits.payload_bytes_max) = (room_mib << 20, 32 << 10);
         let server = Running::start(own).await;
         let client = server.client();
         create_tasks(&client, 10, 20_000).await;

@@ -22,7 +22,9 @@ pub(super) fn level(overdraft: Overdraft, weight: f64, growth: u64) -> Level {
     // Endless growth stops at the start of the last part. Its rows count twice during their checkpoint, and that must
     // not refuse the quiet tenants.
     let depth = overdraft.depth().min(overdraft.least_depth().max(1.0 - LAST_PART));
-    let spare = spare.max((spare + overdraft.unsaved as f64).min(last * LAST_PART));
+    // Not all of these rows count twice, so small tenants get only so much of the floor.
+    let twice = (overdraft.unsaved as f64).min(last / 2.0);
+    let spare = spare.max((spare + twice).min(last * LAST_PART));
     if refuses(spare / last) {
         Level::RefusesGrowth
     } else if refuses(1.0 - depth) {
@@ -63,6 +65,7 @@ mod tests {
     #[test]
     fn a_checkpoint_does_not_refuse_a_quiet_tenant() {
         assert_eq!([levels(0.002, 0), levels(0.002, 200)], [".........ngg", "...........n"]);
+        assert_eq!(level(Overdraft { used: 1_150, margin: 1_000, unsaved: 1_000 }, 0.0, 0), Level::RefusesGrowth);
         for weight in [1.0, 0.5, 0.1] {
             assert_eq!(levels(weight, 500), levels(weight, 0), "{weight}");
         }

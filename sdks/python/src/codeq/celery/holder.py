@@ -282,7 +282,7 @@ class Holder:
                     self._return_unwanted()
                 if deliveries or free != 0:
                     order.note({delivery.queue for delivery in deliveries})
-                # A short answer shows that no task is ready, or that the next one needs a free slot.
+                # A short answer shows that no task is ready, that the next one needs a free slot, or that they are large.
                 may_prefetch = len(deliveries) == room
                 if failures > 1:
                     log.info("a server accepts claims again")
